@@ -1,6 +1,6 @@
 //! Divides the memory for the tree among the tenants while it is scarce.
 
-use ostler_tree::{State, Tenant, Tenants, footprint};
+use ostler_tree::{State, Tenant, Tenants};
 
 #[derive(Debug, Default)]
 pub struct MemoryShares {
@@ -30,7 +30,8 @@ impl MemoryShares {
 
     pub fn is_exceeded_by(&self, tenant: &Tenant, state: &State) -> bool {
         let (znodes, bytes) = state.tenant_size(tenant);
-        let used = znodes.saturating_mul(footprint::ZNODE).saturating_add(bytes);
+        // A count of each tenant's unpacked znodes would slow down every write.
+        let used = znodes.saturating_mul(state.mean_znode_footprint()).saturating_add(bytes);
         self.share_bytes.is_some_and(|share| used > share * u64::from(tenant.weight))
     }
 }

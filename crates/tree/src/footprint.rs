@@ -4,12 +4,17 @@ use ostler_types::{Acl, AuthId, Perms};
 
 use crate::command::AclEntry;
 use crate::znodes::{Usage, Znode};
-use crate::{State, acl};
+use crate::{State, ZnodeRef, acl};
 
 /// A small znode that never had children, without its name and data.
 pub const ZNODE: u64 = 80;
-/// What any other znode takes in addition.
-const UNPACKED: u64 = 96;
+/// The additional memory of a znode that is not packed: one that has had children, is large, or was changed very often.
+pub const UNPACKED: u64 = 96;
+
+/// Whether a new znode with this many bytes of name and data is packed, whatever its owner and ACL.
+pub fn is_packable(name_bytes: usize, data_bytes: usize) -> bool {
+    crate::znodes::always_fits(name_bytes, data_bytes)
+}
 
 pub(crate) fn of_znode(znode: &Znode) -> u64 {
     of_znodes(1, Usage::of(znode))
@@ -29,7 +34,20 @@ pub(crate) fn of_acl(list: &[Acl]) -> u64 {
     list.iter().map(|entry| of_acl_entry(&entry.id.scheme, &entry.id.id)).sum()
 }
 
+impl ZnodeRef<'_> {
+    /// Whether the znode does without the [`UNPACKED`] bytes.
+    pub fn is_packed(&self) -> bool {
+        self.tree.znodes.get(self.id).is_packed()
+    }
+}
+
 impl State {
+    /// The mean memory of this tree's znodes, without their names and data.
+    pub fn mean_znode_footprint(&self) -> u64 {
+        let znodes = &self.tree.znodes;
+        ZNODE + znodes.usage().unpacked * UNPACKED / znodes.len() as u64
+    }
+
     /// Estimated memory of the znodes and their ACLs.
     pub fn footprint(&self) -> u64 {
         of_znodes(self.tree.znodes.len(), self.tree.znodes.usage()) + self.tree.acls.bytes()

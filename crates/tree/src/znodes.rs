@@ -21,6 +21,7 @@ pub(crate) use bulk::LinkError;
 use index::NameIndex;
 pub(crate) use meta::Meta;
 pub use meta::Owner;
+pub(crate) use packed::always_fits;
 use znode::linked;
 pub(crate) use znode::{OldData, Znode, utf8};
 

@@ -48,11 +48,14 @@ impl WriteRequest<'_> {
         let mut cost = Cost { events: self.events(fan_out), ..Cost::default() };
         self.for_each(|step| {
             let (znode, data, acl) = match step {
-                Step::Create(Create { path, data, acl, .. }) => {
-                    (footprint::ZNODE + path.len() as u64, taken(*data) as u64, acl.as_deref())
-                }
-                Step::SetData { data, .. } => (0, taken(data) as u64, None),
-                Step::SetAcl { acl, .. } => (0, 0, acl),
+                // Both the znode and its parent may be unpacked.
+                Step::Create(Create { path, data, acl, .. }) => (
+                    footprint::ZNODE + 2 * footprint::UNPACKED + path.len() as u64,
+                    taken(*data) as u64,
+                    acl.as_deref(),
+                ),
+                Step::SetData { data, .. } => (footprint::UNPACKED, taken(data) as u64, None),
+                Step::SetAcl { acl, .. } => (footprint::UNPACKED, 0, acl),
                 Step::Delete { .. }
                 | Step::TryDelete { .. }
                 | Step::DeleteSubtree { .. }
@@ -199,8 +202,27 @@ fn of_acl(entries: &[AclEntry<'_>], auth: &[AuthId]) -> u64 {
 enum Presence {
     Absent,
     Unknown,
-    /// The znode exists, and its data takes this many bytes of memory.
-    Present(i64),
+    Present(Stored),
+}
+
+/// The properties of a znode that determine its memory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Stored {
+    data_len: usize,
+    /// Memory of the data.
+    data: i64,
+    is_packed: bool,
+}
+
+impl Stored {
+    fn new(path: &str, data: Option<&[u8]>) -> Stored {
+        let data_len = data.map_or(0, <[u8]>::len);
+        Stored {
+            data_len,
+            data: taken(data),
+            is_packed: footprint::is_packable(name_of(path).len(), data_len),
+        }
+    }
 }
 
 /// The net growth of the tree by one request. An operation that will fail adds nothing, so that its client gets the usual error.
@@ -221,16 +243,22 @@ impl<'r> Growth<'r, '_> {
             Step::Create(Create { path, data, acl, flags, .. }) => {
                 if CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential) {
                     self.has_sequential = true;
-                    self.bytes += of_znode(path, Presence::Present(taken(*data)));
+                    self.bytes += of_znode(path, Presence::Present(Stored::new(path, *data)));
                 } else if let Presence::Present(_) = self.presence(path) {
                     return;
                 } else {
-                    self.put(path, Presence::Present(taken(*data)));
+                    self.put(path, Presence::Present(Stored::new(path, *data)));
                 }
+                self.unpack_parent(path);
                 self.add_acl(acl.as_deref());
             }
             Step::SetData { path, data } if self.presence(path) != Presence::Absent => {
-                self.put(path, Presence::Present(taken(data)));
+                let mut stored = Stored::new(path, data);
+                // A high version or age also unpacks a znode. That is not counted, or it could never be updated during a shortage.
+                if let Presence::Present(old) = self.presence(path) {
+                    stored.is_packed = old.is_packed && (stored.is_packed || stored.data_len <= old.data_len);
+                }
+                self.put(path, Presence::Present(stored));
             }
             Step::SetAcl { path, acl } if self.presence(path) != Presence::Absent => self.add_acl(acl),
             Step::Delete { path } => self.put(path, Presence::Absent),
@@ -242,6 +270,18 @@ impl<'r> Growth<'r, '_> {
                 self.cleared.insert(path);
             }
             Step::SetData { .. } | Step::SetAcl { .. } | Step::Check { .. } => {}
+        }
+    }
+
+    /// The first child unpacks its parent, which stays so when the child is deleted.
+    fn unpack_parent(&mut self, path: &'r str) {
+        let Some((parent, _)) = path.rsplit_once('/').filter(|_| !path.starts_with(QUOTAS)) else { return };
+        match self.presence(parent) {
+            Presence::Present(stored) => {
+                self.put(parent, Presence::Present(Stored { is_packed: false, ..stored }))
+            }
+            Presence::Unknown => self.bytes += footprint::UNPACKED as i64,
+            Presence::Absent => {}
         }
     }
 
@@ -261,7 +301,9 @@ impl<'r> Growth<'r, '_> {
         }
         match (self.changed.get(path), self.state.lookup(path)) {
             (Some(&presence), _) => presence,
-            (None, Some(znode)) => Presence::Present(taken(znode.data())),
+            (None, Some(znode)) => {
+                Presence::Present(Stored { is_packed: znode.is_packed(), ..Stored::new(path, znode.data()) })
+            }
             (None, None) if self.has_sequential => Presence::Unknown,
             (None, None) => Presence::Absent,
         }
@@ -271,12 +313,18 @@ impl<'r> Growth<'r, '_> {
 /// The memory of a znode that is known to exist. It stores its name, not its path.
 fn of_znode(path: &str, presence: Presence) -> i64 {
     match presence {
-        Presence::Present(data) if data > QUOTA_BYTES || !path.starts_with(QUOTAS) => {
-            let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
-            footprint::ZNODE as i64 + name.len() as i64 + data
+        Presence::Present(Stored { data, is_packed, .. })
+            if data > QUOTA_BYTES || !path.starts_with(QUOTAS) =>
+        {
+            let unpacked = if is_packed { 0 } else { footprint::UNPACKED };
+            (footprint::ZNODE + unpacked) as i64 + name_of(path).len() as i64 + data
         }
         Presence::Present(_) | Presence::Absent | Presence::Unknown => 0,
     }
+}
+
+fn name_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
 /// Returns the memory that data occupies. The allocator has four size classes per doubling, so a slightly longer value

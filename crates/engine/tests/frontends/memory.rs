@@ -253,6 +253,30 @@ fn no_operation_grows_the_tree_during_a_shortage_or_by_more_than_its_estimate() 
 }
 
 #[test]
+fn a_write_that_unpacks_a_znode_grows_the_tree() {
+    let large = [b'x'; 1_020];
+    for request in [
+        multi([delete("/b"), create("/a/b", 0)]),
+        multi([create("/a/b", 0), delete("/a/b")]),
+        // The data stay in their size class.
+        set("/a", &large),
+        create_with("/a/b", &large, 0),
+    ] {
+        let mut world = World::new();
+        let peer = world.connect(0, 10_000).peer;
+        world.must(peer, &create_with("/a", &large[..900], 0));
+        world.must(peer, &create("/b", 0));
+        let before = world.state.read().footprint();
+        world.set_memory(false);
+        assert_eq!(world.call(peer, 1, &request)[0].err, code(ErrorCode::ThrottledOp), "{request:?}");
+        world.set_memory(true);
+        world.must(peer, &request);
+        let grown = world.state.read().footprint() - before;
+        assert!((96..=world.room.last_kept.load(Relaxed)).contains(&grown), "{request:?}: {grown}");
+    }
+}
+
+#[test]
 fn an_acl_that_is_stored_already_may_be_set_during_a_shortage() {
     let mut world = World::new();
     let peer = world.connect(0, 10_000).peer;

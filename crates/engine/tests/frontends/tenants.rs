@@ -224,6 +224,21 @@ fn scarce_memory_refuses_only_the_growth_of_the_tenant_above_its_share() {
 }
 
 #[test]
+fn a_tenants_share_includes_the_memory_of_unpacked_znodes() {
+    let mut world = world();
+    add(&mut world, tenant());
+    add(&mut world, Tenant::new("b", "/b"));
+    let peer = world.connect(0, 40_000).peer;
+    // As packed znodes they would take 8,000 bytes, and the share is about 13,000.
+    for depth in 1..=100 {
+        world.must(peer, &create(&format!("/a{}", "/x".repeat(depth)), 0));
+    }
+    world.room.headroom.store(1_000, Relaxed);
+    world.must(peer, &set("/", &[0; 18_000]));
+    assert_eq!(["/a/y", "/b/y"].map(|path| is_refused(&mut world, peer, &create(path, 0))), [true, false]);
+}
+
+#[test]
 fn a_watch_does_not_admit_a_session_and_system_watches_are_not_limited() {
     let mut world = world();
     let networks = vec![Tenant::parse_network("127.0.0.0/8").unwrap()];

@@ -37,6 +37,12 @@ const VERSION_BITS: u32 = 12;
 #[derive(Clone, Debug)]
 pub(super) struct Packed(Box<[u8]>);
 
+/// Whether a name and data of these lengths fit, even with all optional fields.
+pub(crate) fn always_fits(name_bytes: usize, data_bytes: usize) -> bool {
+    name_bytes <= u8::MAX.into()
+        && HEADER + size_of::<u32>() + size_of::<i64>() + name_bytes + data_bytes <= MAX_BYTES
+}
+
 /// Returns `value` if it is an unsigned number of `bits` bits.
 fn within(value: i64, bits: u32) -> Option<u128> {
     let value = value.cast_unsigned();

@@ -12,7 +12,7 @@ use crate::handle::ServerHandle;
 /// Maximum number of blocking queries that run concurrently. Further queries wait.
 pub(super) const MAX_BLOCKING_QUERIES: usize = 8;
 
-/// Maximum number of responses that are streamed from a blocking thread. Further ones wait.
+/// Maximum number of responses that are streamed from a blocking thread. Further ones wait for a limited time.
 pub(super) const MAX_STREAMS: usize = 2;
 
 /// The context, set once the server has loaded its data. The HTTP port is served before that.
@@ -27,7 +27,7 @@ pub struct Context {
     pub(super) audit: Option<Arc<dyn Audit>>,
     query_permits: Arc<Semaphore>,
     scrape_permit: Arc<Semaphore>,
-    stream_permits: Arc<Semaphore>,
+    pub(super) stream_permits: Arc<Semaphore>,
 }
 
 impl Context {
@@ -68,11 +68,6 @@ impl Context {
         scrape: impl FnOnce(&Context) -> T + Send + 'static,
     ) -> T {
         self.run_with_permit(&self.scrape_permit, scrape).await
-    }
-
-    /// Like [`run_blocking`](Self::run_blocking), for work that waits for its client, and must not hold up other queries.
-    pub(super) async fn run_stream(self: Arc<Self>, write: impl FnOnce(&Context) + Send + 'static) {
-        self.run_with_permit(&self.stream_permits, write).await
     }
 
     async fn run_with_permit<T: Send + 'static>(

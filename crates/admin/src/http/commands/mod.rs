@@ -11,6 +11,7 @@ mod streamed;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, StatusCode};
@@ -28,6 +29,10 @@ use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::four_letter;
 use crate::handle::ServerHandle;
 use crate::http::api::{ApiError, Need};
+
+/// Time for which a list waits for the end of others. A four-letter word waits as long for a client that does not read.
+const LIST_WAIT: Duration = Duration::from_secs(10);
+const LISTS_BUSY: &str = "other clients are still reading lists of watches; try again later";
 
 struct Command {
     /// The primary name, which responses use, followed by the aliases.
@@ -241,11 +246,10 @@ async fn run(
             context.run_blocking(move |context| report(&context.server, primary, mask.as_deref())).await
         }
         Work::List(list) => {
-            let (parts, response) = streamed::channel();
-            tokio::spawn(
-                context.run_stream(move |context| parts.fill(|out| list(&context.server, primary, out))),
-            );
-            response.await
+            let permits = context.stream_permits.clone();
+            let response =
+                streamed::respond(permits, LIST_WAIT, move |out| list(&context.server, primary, out));
+            response.await.unwrap_or_else(|| refuse(StatusCode::SERVICE_UNAVAILABLE, primary, LISTS_BUSY))
         }
         Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
         Work::Snapshot => {

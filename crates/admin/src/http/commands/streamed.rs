@@ -2,12 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::{Body, Bytes, Frame};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::http::response::BodyError;
 use crate::http::{Response, reply};
@@ -26,8 +28,27 @@ pub(super) struct Parts {
     buffer: Vec<u8>,
 }
 
+/// Runs `write` on a blocking thread, which holds one of `permits`. Returns `None` if none becomes free within `wait`: slow clients can
+/// keep theirs for any time.
+pub(super) async fn respond(
+    permits: Arc<Semaphore>,
+    wait: Duration,
+    write: impl FnOnce(&mut Parts) -> io::Result<()> + Send + 'static,
+) -> Option<Response> {
+    let permit = tokio::time::timeout(wait, permits.acquire_owned())
+        .await
+        .ok()?
+        .expect("the semaphore is never closed");
+    let (parts, response) = channel();
+    tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        parts.fill(write);
+    });
+    Some(response.await)
+}
+
 /// Returns the writing side, and the response, which is ready with the first part.
-pub(super) fn channel() -> (Parts, impl Future<Output = Response>) {
+fn channel() -> (Parts, impl Future<Output = Response>) {
     let (sender, mut receiver) = mpsc::channel::<Part>(1);
     let response = async move {
         let mut response = reply(StatusCode::OK, "application/json", Bytes::new());
@@ -42,7 +63,7 @@ pub(super) fn channel() -> (Parts, impl Future<Output = Response>) {
 
 impl Parts {
     /// Runs `write`, unless the client has left.
-    pub(super) fn fill(mut self, write: impl FnOnce(&mut Parts) -> io::Result<()>) {
+    fn fill(mut self, write: impl FnOnce(&mut Parts) -> io::Result<()>) {
         if !self.sender.is_closed() && write(&mut self).is_ok() {
             let _ = self.sender.blocking_send(Part { bytes: self.buffer.into(), is_last: true });
         }
@@ -119,5 +140,15 @@ mod tests {
         let writer = std::thread::spawn(move || (0..100).try_for_each(|_| parts.write_all(&[7; PART_BYTES])));
         drop(response.await);
         assert_eq!(writer.join().unwrap().unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    }
+
+    #[tokio::test]
+    async fn a_response_gives_up_waiting_behind_a_client_that_does_not_read() {
+        let permits = Arc::new(Semaphore::new(1));
+        let long = |out: &mut Parts| (0..100).try_for_each(|_| out.write_all(&[7; PART_BYTES]));
+        let unread = respond(permits.clone(), Duration::ZERO, long).await.unwrap();
+        assert!(respond(permits.clone(), Duration::ZERO, long).await.is_none());
+        drop(unread);
+        assert!(respond(permits, ostler_platform::testing::TEST_TIMEOUT, long).await.is_some());
     }
 }

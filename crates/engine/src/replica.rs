@@ -74,7 +74,7 @@ pub struct ReplicaSettings {
     /// Transactions after which a snapshot is due (`snapCount`), if the log has also grown in proportion to the state. The snapshot is
     /// taken at a point between half and all of it.
     pub snap_count: u64,
-    /// Bytes of log after which a snapshot is due (`snapSizeLimitInKb`); `None` is no limit.
+    /// Bytes of log by which a snapshot is due (`snapSizeLimitInKb`), at a point in the last quarter; `None` is no limit.
     pub snap_bytes: Option<u64>,
     /// The flight recorder, shared with the frontends.
     pub recorder: Arc<Recorder>,

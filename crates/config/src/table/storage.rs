@@ -73,8 +73,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "snapSizeLimitInKb",
         "4194304",
         "KiB",
-        "Triggers a snapshot after this much log has been written. 0 or less disables the \
-         limit.",
+        "Triggers a snapshot after 76 to 100 % of this much log has been written, so that servers \
+         differ. 0 or less disables the limit.",
     ),
     no_effect(
         "txnLogSizeLimitInKb",

@@ -13,6 +13,9 @@ use super::ReplicaSettings;
 
 /// The log that makes a snapshot due, in percent of the snapshot's estimated size.
 const LOG_PERCENT: Range<u64> = 55..70;
+/// The log that makes a snapshot due whatever its size, in percent of `snapSizeLimitInKb`. ZooKeeper goes down to 50, which would
+/// write more snapshots of a large tree.
+const LIMIT_PERCENT: Range<u64> = 76..101;
 
 /// An amount of log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,17 +42,24 @@ impl SnapshotInterval {
     }
 
     pub(super) fn is_over(&self, settings: &ReplicaSettings) -> bool {
-        let is_at_limit = settings.snap_bytes.is_some_and(|bytes| self.applied.bytes >= bytes);
-        is_at_limit || self.is_long_enough(settings.snap_count)
+        settings.snap_bytes.is_some_and(|limit| self.is_at_limit(limit))
+            || self.is_long_enough(settings.snap_count)
+    }
+
+    fn is_at_limit(&self, limit: u64) -> bool {
+        u128::from(self.applied.bytes) * 100 >= u128::from(limit) * u128::from(self.pick(LIMIT_PERCENT))
+    }
+
+    fn pick(&self, range: Range<u64>) -> u64 {
+        range.start + self.spread % (range.end - range.start)
     }
 
     fn is_long_enough(&self, snap_count: u64) -> bool {
         let LogAmount { transactions, bytes } = self.applied;
         let half = (snap_count / 2).max(1);
-        let percent = || LOG_PERCENT.start + self.spread % (LOG_PERCENT.end - LOG_PERCENT.start);
         transactions >= half
             && transactions - half >= self.spread % half
-            && bytes * 100 >= self.snapshot_bytes * percent()
+            && bytes * 100 >= self.snapshot_bytes * self.pick(LOG_PERCENT)
     }
 }
 
@@ -73,5 +83,20 @@ mod tests {
             assert!(lengths.iter().all(|length| range.contains(length)), "{lengths:?} in {range:?}");
             assert!(snap_count == 2 || lengths.len() > 2, "servers differ: {lengths:?}");
         }
+    }
+
+    #[test]
+    fn servers_reach_the_size_limit_at_different_points_and_never_exceed_it() {
+        let due_at = |mut interval: SnapshotInterval| {
+            (0..).find(|&bytes| {
+                interval.applied.bytes = bytes;
+                interval.is_at_limit(1_000)
+            })
+        };
+        let of_server = |id: u8| due_at(SnapshotInterval::begin(&State::new(), id.into())).unwrap();
+        assert_eq!([1, 2, 3, 4, 5].map(of_server), [950, 890, 830, 770, 960]);
+        let all = (0..100)
+            .map(|spread| due_at(SnapshotInterval { spread, ..SnapshotInterval::default() }).unwrap());
+        assert_eq!((all.clone().min(), all.max()), (Some(760), Some(1_000)));
     }
 }

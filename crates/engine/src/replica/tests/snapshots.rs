@@ -30,7 +30,8 @@ fn a_snapshot_waits_for_more_than_half_its_size_in_log_also_across_a_restart() {
 fn a_snapshot_is_due_when_the_log_has_reached_its_size_limit() {
     let (mut world, mut client) = World::with_client();
     let one = world.entry(&[world.newest_client().set()]).len() as u64;
-    for (limit, writes) in [(3 * one, 3), (3 * one + 1, 4)] {
+    // Each is due from 76 to 100 % of the limit.
+    for (limit, writes) in [(3 * one, 3), (4 * one, 4)] {
         world.replica.settings.snap_bytes = Some(limit);
         assert_eq!(writes_until_due(&mut world, &mut client), Some(writes));
     }

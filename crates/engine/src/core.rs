@@ -427,6 +427,7 @@ impl Core {
         };
         core.applied = core.replica.state().read().applied_index();
         core.note_membership();
+        core.check_own_membership(core.replica.removed_in_replay.contains(&core.replicator.node_id()));
         core.measure_state();
         core.publish_service(now);
         if core.replicator.is_alone() {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
+use ostler_replication::{EntryKind, LogEntry, MembershipEntry, Step};
 use ostler_tree::{Author, KeeperOperation, Operation, State};
+use ostler_types::NodeId;
 use ostler_types::time::MonoTime;
 
 use crate::SharedState;
@@ -16,6 +17,7 @@ use crate::replica::{ApplyBudget, Replayed, Replica, ReplicaSettings};
 /// Applies entries one at a time.
 pub struct Replayer {
     replica: Replica,
+    removed: Vec<NodeId>,
 }
 
 impl Replayer {
@@ -28,7 +30,7 @@ impl Replayer {
             recorder: Arc::default(),
             audit: None,
         };
-        Replayer { replica: Replica::new(settings, state, Vec::new()) }
+        Replayer { replica: Replica::new(settings, state, Vec::new()), removed: Vec::new() }
     }
 
     /// Applies the entry that follows the state. The caller decides which entries count as committed.
@@ -54,6 +56,7 @@ impl Replayer {
                     .map_err(|error| CoreError::Membership { index, error })?;
                 let server = parse_membership_context(&change.context);
                 self.replica.apply_membership(at, to_tree(&change), server, woken);
+                self.removed.extend((change.step == Step::Remove).then_some(change.node));
             }
         }
         // Nobody logs these.
@@ -62,7 +65,11 @@ impl Replayer {
     }
 
     pub fn finish(self) -> Replayed {
-        Replayed { amount: self.replica.since_snapshot(), ended: self.replica.recorder().take_ended() }
+        Replayed {
+            amount: self.replica.since_snapshot(),
+            ended: self.replica.recorder().take_ended(),
+            removed: self.removed,
+        }
     }
 }
 
@@ -156,7 +163,7 @@ pub fn replay_until(
 #[cfg(test)]
 mod tests {
     use ostler_tree::Command;
-    use ostler_types::{LogIndex, NodeId, Slot, Term};
+    use ostler_types::{LogIndex, Slot, Term};
 
     use super::*;
     use crate::batch::BatchBuilder;

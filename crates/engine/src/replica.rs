@@ -23,7 +23,7 @@ use ostler_tree::{
 };
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
+use ostler_types::{AuthId, Generation, LogIndex, NodeId, ServerId, SessionId, Slot, Term, WriteId, Zxid};
 
 use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
@@ -222,6 +222,8 @@ pub struct Replayed {
     pub(crate) amount: LogAmount,
     /// The newest ends of sessions, oldest first.
     pub(crate) ended: Vec<(SessionId, Ended)>,
+    /// The nodes that the entries have removed.
+    pub(crate) removed: Vec<NodeId>,
 }
 
 /// What a [suspended](incremental_apply::apply_some) command needs in order to continue.
@@ -248,6 +250,8 @@ pub struct Replica {
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
     pub(crate) silence: SilenceTracker,
+    /// See [`Replayed::removed`].
+    pub(crate) removed_in_replay: Vec<NodeId>,
     /// Sessions that were resumed on other servers while this server led.
     pub(crate) remote_resumes: u64,
     /// The first session that [`detach_inherited`](Self::detach_inherited) has not examined.
@@ -309,6 +313,7 @@ impl Replica {
             pending: Pending::default(),
             attached: HashMap::default(),
             silence: SilenceTracker::default(),
+            removed_in_replay: Vec::new(),
             remote_resumes: 0,
             next_inherited: None,
             pin_before: HashSet::default(),
@@ -346,6 +351,7 @@ impl Replica {
     /// Continues after a [`Replayer`](crate::Replayer) that has applied the first entries after the snapshot.
     pub fn after_replay(mut self, replayed: Replayed) -> Replica {
         self.snapshot_interval.applied = replayed.amount;
+        self.removed_in_replay = replayed.removed;
         for (session, end) in replayed.ended {
             self.settings.recorder.ended(session, end);
         }

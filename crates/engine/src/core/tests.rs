@@ -77,6 +77,11 @@ fn founded(ids: &BTreeSet<u64>, id: u64) -> (Core, Arc<Inbox>) {
 
 /// A node that starts from `recovered`.
 fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<Inbox>) {
+    replayed(ids, id, &[], recovered)
+}
+
+/// A node that has applied `entries` while it read its log.
+fn replayed(ids: &BTreeSet<u64>, id: u64, entries: &[LogEntry], recovered: Recovered) -> (Core, Arc<Inbox>) {
     let members: BTreeMap<ServerId, Member> = ids
         .iter()
         .map(|&node| {
@@ -90,7 +95,10 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         ids.iter().copied().map(NodeId).collect(),
         0,
     )));
-    let membership = Nodes { voters: ids.iter().copied().map(NodeId).collect(), learners: vec![] };
+    let mut replayer = crate::Replayer::new(state.clone());
+    entries.iter().for_each(|entry| replayer.apply(entry).unwrap());
+    let membership =
+        Nodes { voters: state.read().membership().voters.iter().copied().collect(), learners: vec![] };
     let settings = ostler_replication::Settings {
         backlog_bytes: BACKLOG_BYTES,
         ..ostler_replication::Settings::new(NodeId(id))
@@ -106,7 +114,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         recorder,
         audit: None,
     };
-    let replica = Replica::new(settings, state, vec![inbox.clone()]);
+    let replica = Replica::new(settings, state, vec![inbox.clone()]).after_replay(replayer.finish());
     let settings = CoreSettings {
         placement: Default::default(),
         replicated: Settings::default(),

@@ -39,6 +39,7 @@ impl Replica {
             stash_bytes: _,
             held_back,
             held_bytes: _,
+            removed_in_replay: _,
             remote_resumes: _,
         } = self;
         let state = state.read();

@@ -66,6 +66,30 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
 }
 
 #[test]
+fn a_removal_that_is_applied_while_the_log_is_read_is_reported() {
+    let (add, remove) = (0, 1);
+    for (steps, is_removed) in
+        [(&[(remove, 3)][..], true), (&[(remove, 2)], false), (&[(remove, 3), (add, 3)], false)]
+    {
+        let entry = |(index, &(step, node)): (u64, &(u8, u8))| LogEntry {
+            term: Term(1),
+            index: LogIndex(index),
+            kind: EntryKind::Membership,
+            data: vec![1, step, 0, 0, 0, 0, 0, 0, 0, node].into(),
+        };
+        let entries: Vec<LogEntry> = (2..).zip(steps).map(entry).collect();
+        let recovered = Recovered { snapshot: (1 + entries.len() as u64, 1), ..Recovered::default() };
+        let (mut core, _) = replayed(&(1..=3).collect(), 3, &entries, recovered);
+        let is_notice = |effect: &CoreEffect| matches!(effect, CoreEffect::Notice(CoreNotice::Removed));
+        assert_eq!(
+            [core.take_effects().iter().any(is_notice), core.status().removed],
+            [is_removed; 2],
+            "{steps:?}"
+        );
+    }
+}
+
+#[test]
 fn a_server_that_starts_as_no_member_does_not_count_as_cut_off_until_it_has_joined() {
     let mut world = ensemble(3);
     start_another(&mut world);

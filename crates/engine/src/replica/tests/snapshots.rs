@@ -23,7 +23,7 @@ fn a_snapshot_waits_for_more_than_half_its_size_in_log_also_across_a_restart() {
     let restarted = Replica::new(world.replica.settings.clone(), world.replica.state.clone(), Vec::new());
     assert!(!restarted.snapshot_due());
     let amount = LogAmount { bytes: 3_200, ..amount };
-    assert!(restarted.after_replay(Replayed { amount, ended: Vec::new() }).snapshot_due());
+    assert!(restarted.after_replay(Replayed { amount, ..Replayed::default() }).snapshot_due());
 }
 
 #[test]

@@ -10,8 +10,8 @@ use ostler_platform::random::random_id;
 use ostler_storage::{
     Batch, ExpectIdentity, HardState, Identity, LogOptions, LogStart, RealDisk, RecoverError, SnapshotStore,
 };
-use ostler_tree::State;
 use ostler_tree::snapshot::Sequential;
+use ostler_tree::{HistoryLimits, State};
 
 use crate::recovery::{self, Recovered, RecoveryError};
 
@@ -30,10 +30,15 @@ pub fn create(config: &DataConfig, identity: Identity) -> Result<(), RecoveryErr
 }
 
 /// Opens the directories with `state` in place of a snapshot.
-pub fn open(config: &DataConfig, identity: Identity, state: State) -> Result<Recovered, RecoveryError> {
+pub fn open(
+    config: &DataConfig,
+    identity: Identity,
+    state: State,
+    history: HistoryLimits,
+) -> Result<Recovered, RecoveryError> {
     let (data_dir, paths) = (recovery::open(config)?, recovery::data_paths(config));
     let on_restored = &mut || {};
-    let loader = StateLoader::new(random_id(), paths.log, &Sequential, on_restored);
+    let loader = StateLoader::new(random_id(), paths.log, &Sequential, on_restored).with_history(history);
     let data = loader.continue_from(state, (data_dir, &paths), identity)?;
     Ok(Recovered { data, snapshot_took: None })
 }

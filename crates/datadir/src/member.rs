@@ -10,7 +10,7 @@ use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
 use ostler_storage::{DataDir, Identity};
-use ostler_tree::State;
+use ostler_tree::{HistoryLimits, State};
 use ostler_types::ServerId;
 
 use crate::offline::{NewDataError, new_data};
@@ -21,6 +21,7 @@ use crate::{IMPORT_WORK_DIR, lost_data};
 /// Startup state of a server that is configured as an ensemble member.
 pub struct Member<'a> {
     config: &'a DataConfig,
+    history: HistoryLimits,
     server: ServerId,
     waits_for: &'a StartupStatus,
     /// Cluster id of the data on disk, if the data belongs to another server.
@@ -31,7 +32,19 @@ pub struct Member<'a> {
 
 impl<'a> Member<'a> {
     pub fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a StartupStatus) -> Member<'a> {
-        Member { config, server, waits_for, foreign_data: None, volume: None }
+        Member {
+            config,
+            history: HistoryLimits::default(),
+            server,
+            waits_for,
+            foreign_data: None,
+            volume: None,
+        }
+    }
+
+    /// Sets the limits of the change history during recovery.
+    pub fn with_history(self, history: HistoryLimits) -> Member<'a> {
+        Member { history, ..self }
     }
 
     /// Inspects the data directories and recovers any usable data.
@@ -98,7 +111,7 @@ impl StartupHooks for Member<'_> {
     }
 
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, RecoveryError> {
-        let recovered = recovery::recover(data_dir, fresh, self.config)?;
+        let recovered = recovery::recover_with_history(data_dir, fresh, self.config, self.history)?;
         let cluster_id = recovered.data.identity.cluster_id;
         recovered.data.check_owner(self.server).inspect_err(|_| self.foreign_data = Some(cluster_id))?;
         Ok(recovered)

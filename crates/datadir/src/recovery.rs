@@ -107,14 +107,20 @@ fn log_options(config: &DataConfig) -> LogOptions {
 
 /// Checks and reads the data directory, or initializes an empty one with the identity `fresh`.
 pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
+    recover_with_history(data_dir, fresh, config, HistoryLimits::default())
+}
+
+/// Like [`recover`], for a server, which keeps the change history of the entries that are applied while they are read.
+pub fn recover_with_history(
+    data_dir: DataDir,
+    fresh: Identity,
+    config: &DataConfig,
+    history: HistoryLimits,
+) -> Result<Recovered, RecoveryError> {
     let mut snapshot_took = None;
     let began = Instant::now();
     let on_restored = &mut || snapshot_took = Some(began.elapsed());
     let (threads, options) = (Threads::one_per_core(), log_options(config));
-    // The size of a segment follows the memory limit, as the default size of the history does.
-    let bytes = config.change_history.bytes.unwrap_or((options.segment_bytes / 4) as usize);
-    let age_ms = config.change_history.age.as_millis() as i64;
-    let history = HistoryLimits { bytes, age_ms, ..HistoryLimits::default() };
     let mut loader = StateLoader::new(random_id(), options, &threads, on_restored).with_history(history);
     let report =
         |read_mib, of_mib| tracing::info!(read_mib, of_mib, "reading the newest snapshot and the log");

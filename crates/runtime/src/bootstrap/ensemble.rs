@@ -65,8 +65,9 @@ pub fn open(
 ) -> Result<Opened, BootstrapError> {
     let (directory, _) = recovery::directories(&config.data);
     let home = recovery::data_paths(&config.data);
+    let history = Sizes::history_limits(config);
     if let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1) {
-        let mut member = Member::new(&config.data, ensemble.server_id, waits_for);
+        let mut member = Member::new(&config.data, ensemble.server_id, waits_for).with_history(history);
         return match member.start()? {
             StartupState::Uninitialized(unborn) => {
                 initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
@@ -87,7 +88,8 @@ pub fn open(
         if unborn.is_some() {
             home.mark_initialized(&directory).map_err(RecoveryError::from)?;
         }
-        let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
+        let recovered =
+            recovery::recover_with_history(data_dir, recovery::new_identity(), &config.data, history)?;
         if !recovered.data.has_others().map_err(RecoveryError::from)? {
             let membership = recovered.data.membership(false);
             return Ok(Opened { recovered, peers: None, membership });
@@ -101,11 +103,12 @@ pub fn open(
     if let Some(node) = unborn {
         let unborn =
             Uninitialized { node, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
-        let member = Member::new(&config.data, ensemble.server_id, waits_for);
+        let member = Member::new(&config.data, ensemble.server_id, waits_for).with_history(history);
         return initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
     }
     home.remove_new_ensemble_file().map_err(RecoveryError::from)?;
-    let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
+    let recovered =
+        recovery::recover_with_history(data_dir, recovery::new_identity(), &config.data, history)?;
     resume(config, ensemble, &directory, sender, certificates, recovered)
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Imported(Identity, State);
 
 impl Imported {
     pub(super) fn open(self, config: &ServerConfig) -> Result<Recovered, RecoveryError> {
-        deferred_snapshot::open(&config.data, self.0, self.1)
+        deferred_snapshot::open(&config.data, self.0, self.1, Sizes::history_limits(config))
     }
 }
 

@@ -13,7 +13,7 @@ use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_storage::Identity;
-use ostler_tree::{HistoryLimits, State};
+use ostler_tree::State;
 use ostler_types::time::Millis;
 use parking_lot::RwLock;
 
@@ -52,12 +52,8 @@ impl Shared {
         proxy_support: Arc<ProxySupport>,
     ) -> Shared {
         let places = descriptors::for_clients(config, workers);
-        let Sizes { long_reads, pinned, history, write_pins, .. } = Sizes::new(config);
-        state.set_history_limits(HistoryLimits {
-            bytes: history,
-            age_ms: config.data.change_history.age.as_millis() as i64,
-            pinned_bytes: write_pins,
-        });
+        let Sizes { long_reads, pinned, .. } = Sizes::new(config);
+        state.set_history_limits(Sizes::history_limits(config));
         let authors = settings::authors(config, identity);
         if let Some(audit) = &access.audit {
             audit.set_authors(authors.clone());

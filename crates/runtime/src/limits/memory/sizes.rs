@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use ostler_config::ServerConfig;
+use ostler_tree::HistoryLimits;
 
 use super::bounds::{LimitSource, MemoryLimits};
 
@@ -86,6 +87,13 @@ impl Sizes {
         let sizes =
             Sizes::within(limit(config), cpus, config.io_threads.map(|threads| threads.get() as usize));
         Sizes { history: config.data.change_history.bytes.unwrap_or(sizes.history), ..sizes }
+    }
+
+    /// Returns the limits of the change history.
+    pub fn history_limits(config: &ServerConfig) -> HistoryLimits {
+        let Sizes { history, write_pins, .. } = Sizes::new(config);
+        let age_ms = config.data.change_history.age.as_millis() as i64;
+        HistoryLimits { bytes: history, age_ms, pinned_bytes: write_pins }
     }
 
     fn within(limit: Option<u64>, cpus: usize, workers: Option<usize>) -> Sizes {

@@ -151,8 +151,9 @@ pub fn replay_until(
         }
         _ => vec![Bytes::clone(&entry.data)],
     };
+    let mut replayer = Replayer::new(state.clone());
     for data in parts {
-        replay(state, &[LogEntry { data, ..entry.clone() }])?;
+        replayer.apply(&LogEntry { data, ..entry.clone() })?;
         if should_stop(&state.read()) {
             return Ok(true);
         }

@@ -700,7 +700,7 @@ impl Core {
         self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
         self.budget.slow =
             if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading(APPLY_BUDGET_SLOW) };
-        let was_suspended = self.has_suspended_command();
+        let was_suspended = self.will_resume_command();
         self.apply(now, between_steps)?;
         if was_suspended {
             self.detect_stall(now);
@@ -746,8 +746,9 @@ impl Core {
         !self.committed.is_empty()
     }
 
-    /// Whether a command is partially applied. Some readers wait for its end, so the core must not stop before it.
-    pub fn has_suspended_command(&self) -> bool {
+    /// Whether a command is partially applied, and no snapshot installation has abandoned it. Some readers wait for its end, so the
+    /// core must not stop before it.
+    pub fn will_resume_command(&self) -> bool {
         self.replica.has_suspended_command() && self.has_backlog()
     }
 

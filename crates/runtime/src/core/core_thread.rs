@@ -265,7 +265,7 @@ impl CoreTask for CoreThread {
     }
 
     fn has_stopped(&mut self) -> bool {
-        if !self.is_stopping || self.core.has_suspended_command() {
+        if !self.is_stopping || self.core.will_resume_command() {
             return false;
         }
         let now = clock::now();

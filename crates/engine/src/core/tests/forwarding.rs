@@ -254,7 +254,7 @@ fn the_leader_sends_heartbeats_during_a_long_command_and_expires_no_session_for_
     assert!(world.core(1).kill(owner, now, now.get() as i64));
     world.settle();
     advance(&mut world);
-    assert!(world.core(1).has_suspended_command());
+    assert!(world.core(1).will_resume_command());
     world.core(1).request_snapshot();
 
     // The other session has a timeout of 4 s.
@@ -262,7 +262,7 @@ fn the_leader_sends_heartbeats_during_a_long_command_and_expires_no_session_for_
     world.pass(Millis(10_000));
     assert_eq!((world.core(2).status().term, world.core(2).status().leader), (term, Some(NodeId(1))));
     assert_eq!(world.snapshots, snapshots, "a snapshot starts between two entries");
-    while world.core(1).has_suspended_command() {
+    while world.core(1).will_resume_command() {
         advance(&mut world);
     }
     world.pass(Millis(500));

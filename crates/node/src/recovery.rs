@@ -106,7 +106,7 @@ impl Recovered {
         let offer = snapshot.as_ref().map(|info| snapshots::offer(&info.ticket(), nodes_at_snapshot));
         let hard_state = recovered.hard_state.unwrap_or_default();
         let log_tail = LogTail {
-            snapshot: last,
+            applied: last,
             hard_state: HardState {
                 term: hard_state.term,
                 vote: NodeId(hard_state.vote),
@@ -174,7 +174,7 @@ impl Recovered {
     /// Index and term of the last entry.
     pub fn last(&self) -> (u64, u64) {
         let tail = &self.log_tail;
-        tail.entries.last().map_or(tail.snapshot, |entry| (entry.index.0, entry.term.0))
+        tail.entries.last().map_or(tail.applied, |entry| (entry.index.0, entry.term.0))
     }
 
     /// Returns the voters and learners of the state. A state without members belongs to a standalone server,
@@ -182,7 +182,7 @@ impl Recovered {
     /// it has just joined.
     pub fn membership(&self, is_configured_with_others: bool) -> Nodes {
         let nodes = nodes(&self.state);
-        let is_new = self.log_tail.snapshot.0 == 0 && self.log_tail.entries.is_empty();
+        let is_new = self.log_tail.applied.0 == 0 && self.log_tail.entries.is_empty();
         if nodes.voters.is_empty() && !(is_configured_with_others && is_new) {
             return standalone(self.identity);
         }
@@ -413,7 +413,7 @@ mod tests {
                 (whole.log_tail, whole.log.bytes_after(0))
             };
             let Recovered { log, log_tail, state, .. } = start_streaming(&disk).unwrap();
-            assert_eq!([log_tail.snapshot, (state.applied_index().0, state.applied_term().0)], [applied; 2]);
+            assert_eq!([log_tail.applied, (state.applied_index().0, state.applied_term().0)], [applied; 2]);
             assert_eq!(log_tail.entries, whole.entries[applied.0 as usize..]);
             assert_eq!((log_tail.hard_state, log.bytes_after(0)), (whole.hard_state, bytes));
         }
@@ -459,7 +459,7 @@ mod tests {
             let loader = StateLoader::new(7, options(), &Sequential, on_restored);
             let data = loader.continue_from(state, (open(&disk), &paths), ME).unwrap();
             assert_eq!((data.state.applied_index().0, data.state.time_ms()), (applied, 77));
-            assert_eq!((data.log_tail.snapshot, data.last()), ((applied, 1), (last, 1)));
+            assert_eq!((data.log_tail.applied, data.last()), ((applied, 1), (last, 1)));
         }
     }
 
@@ -603,7 +603,7 @@ mod tests {
         with_entry.log_tail.entries.push(LogEntry::default());
         assert_eq!(with_entry.membership(true).voters, [NodeId(1)]);
         let mut with_snapshot = start(&SimDisk::new(1));
-        with_snapshot.log_tail.snapshot = (5, 1);
+        with_snapshot.log_tail.applied = (5, 1);
         assert_eq!(with_snapshot.membership(true).voters, [NodeId(1)]);
         let with_others = bootstrapped(&SimDisk::new(1), &[2]);
         assert_eq!(with_others.membership(false).voters, [NodeId(1), NodeId(2)], "the data decides");

@@ -478,7 +478,7 @@ mod tests {
                 match next.start() {
                     StartupState::Data(data) => {
                         assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node.0 }, "{what}");
-                        assert_eq!(data.log_tail.snapshot.0, u64::from(bootstraps), "{what}");
+                        assert_eq!(data.log_tail.applied.0, u64::from(bootstraps), "{what}");
                         outcomes.insert("initialized");
                     }
                     StartupState::Uninitialized(unborn) => {

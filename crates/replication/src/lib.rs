@@ -95,11 +95,11 @@ pub struct Settings {
 /// The data recovered from the disk.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
-    /// Index and term up to which the state was restored from a snapshot; zeros without one.
-    pub snapshot: (u64, u64),
+    /// Index and term of the last entry in the state, from a snapshot or applied during recovery; zeros if there is none.
+    pub applied: (u64, u64),
     /// The last hard state written, if any.
     pub hard_state: HardState,
-    /// Every entry after the snapshot, in order and without gaps.
+    /// Every entry after `applied`, in order and without gaps.
     pub entries: Vec<LogEntry>,
 }
 
@@ -249,13 +249,13 @@ impl Output {
 }
 
 impl Replicator {
-    /// Creates a node from `recovered`. `membership` is the membership of the recovered snapshot. If it has no voters,
+    /// Creates a node from `recovered`. `membership` is the membership of the recovered state. If it has no voters,
     /// the node is passive until a leader sends it a membership.
     ///
     /// # Errors
     /// Fails if the entries do not continue the snapshot, or the hard state is ahead of them.
     pub fn new(settings: Settings, recovered: Recovered, membership: &Nodes) -> Result<Self, RecoverError> {
-        let (snapshot_index, _) = recovered.snapshot;
+        let (snapshot_index, _) = recovered.applied;
         let vote = (recovered.hard_state.term, recovered.hard_state.vote);
         let view = LogView::new(recovered, membership).map_err(RecoverError)?;
         let config = Config {

@@ -38,7 +38,7 @@ pub(crate) struct LogView {
 impl LogView {
     /// Creates the view, and checks that the recovered snapshot, entries and hard state are consistent.
     pub(crate) fn new(recovered: Recovered, membership: &Nodes) -> Result<Self, String> {
-        let (snapshot_index, snapshot_term) = recovered.snapshot;
+        let (snapshot_index, snapshot_term) = recovered.applied;
         let mut next = snapshot_index + 1;
         let mut entries = VecDeque::with_capacity(recovered.entries.len());
         let mut term = snapshot_term;
@@ -73,7 +73,7 @@ impl LogView {
         };
         let conf_state = conf_state(&membership.voters, &membership.learners);
         Ok(LogView {
-            released: recovered.snapshot,
+            released: recovered.applied,
             released_bytes: 0,
             entries,
             bytes,
@@ -320,7 +320,7 @@ mod tests {
 
     /// Returns a log that follows a snapshot at index 10, term 2.
     fn recovered(entries: Vec<LogEntry>, hard_state: crate::HardState) -> Result<LogView, String> {
-        LogView::new(Recovered { snapshot: (10, 2), hard_state, entries }, &Nodes::default())
+        LogView::new(Recovered { applied: (10, 2), hard_state, entries }, &Nodes::default())
     }
 
     /// Returns such a log with entries 11 to 14 of term 3, of 10 bytes each.

@@ -490,7 +490,7 @@ fn a_restart_hands_out_every_entry_after_the_snapshot_in_a_newer_term() {
 
     // The last hard state may trail the log. Entries that were durable then can still be committed now.
     let hard_state = HardState { commit: 1, ..hard_state };
-    let recovered = Recovered { snapshot: (0, 0), hard_state, entries };
+    let recovered = Recovered { applied: (0, 0), hard_state, entries };
     let mut second = Replicator::new(Settings::new(NodeId(1)), recovered, &alone()).unwrap();
     second.campaign();
     let (_, committed, _) = settle(&mut second);
@@ -502,7 +502,7 @@ fn a_restart_hands_out_every_entry_after_the_snapshot_in_a_newer_term() {
 #[test]
 fn recovery_continues_from_a_snapshot() {
     let recovered = Recovered {
-        snapshot: (10, 3),
+        applied: (10, 3),
         hard_state: HardState { term: 3, vote: NodeId(1), commit: 9 },
         entries: vec![LogEntry {
             term: Term(3),
@@ -542,14 +542,14 @@ fn the_commit_index_alone_is_no_work_for_the_disk() {
 #[test]
 fn a_log_that_does_not_continue_its_snapshot_is_refused() {
     let entry = LogEntry { term: Term(3), index: LogIndex(12), ..Default::default() };
-    let recovered = Recovered { snapshot: (10, 3), entries: vec![entry], ..Default::default() };
+    let recovered = Recovered { applied: (10, 3), entries: vec![entry], ..Default::default() };
     let Err(error) = Replicator::new(Settings::new(NodeId(1)), recovered, &alone()) else {
         panic!("must be refused")
     };
     assert!(error.to_string().contains("11"), "{error}");
 
     let hard_state = HardState { term: 3, vote: NodeId(1), commit: 20 };
-    let recovered = Recovered { snapshot: (10, 3), hard_state, entries: vec![] };
+    let recovered = Recovered { applied: (10, 3), hard_state, entries: vec![] };
     assert!(Replicator::new(Settings::new(NodeId(1)), recovered, &alone()).is_err());
 }
 

@@ -208,7 +208,7 @@ pub(crate) fn snapshot_index(recovered: &Recovered) -> u64 {
 
 /// Returns all entries after the snapshot, so that the checkers also see those that recovery has applied.
 pub(crate) fn log_after_snapshot(recovered: &Recovered, disk: &SimDisk) -> Result<Mirror, String> {
-    let (first, applied) = (snapshot_index(recovered) + 1, recovered.log_tail.snapshot.0);
+    let (first, applied) = (snapshot_index(recovered) + 1, recovered.log_tail.applied.0);
     let mut entries = Vec::new();
     if first <= applied {
         let copy = disk.fork();

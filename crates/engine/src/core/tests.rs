@@ -72,7 +72,7 @@ struct World {
 
 /// A node of a newly bootstrapped ensemble.
 fn founded(ids: &BTreeSet<u64>, id: u64) -> (Core, Arc<Inbox>) {
-    recovered(ids, id, Recovered { snapshot: (1, 1), ..Recovered::default() })
+    recovered(ids, id, Recovered { applied: (1, 1), ..Recovered::default() })
 }
 
 /// A node that starts from `recovered`.
@@ -154,7 +154,7 @@ impl World {
             ahead: BTreeMap::new(),
             disks: ids
                 .iter()
-                .map(|&id| (id, Recovered { snapshot: (1, 1), ..Recovered::default() }))
+                .map(|&id| (id, Recovered { applied: (1, 1), ..Recovered::default() }))
                 .collect(),
         };
         for a in &ids {
@@ -885,7 +885,7 @@ fn leader_tasks_start_with_the_first_entry_of_the_term() {
     };
     // The hard state marks the first entry as committed. The second may have been acknowledged too.
     let hard_state = HardState { term: 1, vote: NodeId(1), commit: 2 };
-    let on_disk = Recovered { snapshot: (1, 1), hard_state, entries: vec![entry(2), entry(3)] };
+    let on_disk = Recovered { applied: (1, 1), hard_state, entries: vec![entry(2), entry(3)] };
     let (core, inbox) = recovered(&BTreeSet::from([1]), 1, on_disk);
     (world.cores, world.inboxes) = (vec![core], vec![inbox]);
     world.stuck.insert(1);

@@ -78,7 +78,7 @@ fn a_removal_that_is_applied_while_the_log_is_read_is_reported() {
             data: vec![1, step, 0, 0, 0, 0, 0, 0, 0, node].into(),
         };
         let entries: Vec<LogEntry> = (2..).zip(steps).map(entry).collect();
-        let recovered = Recovered { snapshot: (1 + entries.len() as u64, 1), ..Recovered::default() };
+        let recovered = Recovered { applied: (1 + entries.len() as u64, 1), ..Recovered::default() };
         let (mut core, _) = replayed(&(1..=3).collect(), 3, &entries, recovered);
         let is_notice = |effect: &CoreEffect| matches!(effect, CoreEffect::Notice(CoreNotice::Removed));
         assert_eq!(

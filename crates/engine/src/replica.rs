@@ -216,7 +216,7 @@ struct Origin<'a> {
     evidence: Option<&'a Evidence>,
 }
 
-/// What a server must know about entries that were applied before it started.
+/// Summary of the entries that were applied during recovery, before the core started.
 #[derive(Debug, Default)]
 pub struct Replayed {
     pub(crate) amount: LogAmount,
@@ -226,7 +226,7 @@ pub struct Replayed {
     pub(crate) removed: Vec<NodeId>,
 }
 
-/// What a [suspended](incremental_apply::apply_some) command needs in order to continue.
+/// The progress and the unpublished effects of a [suspended](incremental_apply::apply_some) command.
 struct SuspendedCommand {
     suspension: Suspension,
     audited: Audited,

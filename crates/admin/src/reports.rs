@@ -159,40 +159,30 @@ impl Reporter {
             Word::Srvr => four_letter::srvr(&server.metrics.server()),
             Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
-                let workers = Workers::of(server);
-                let paths = watch_scan::by_path(workers.clone(), Modes::ALL);
-                write_groups(stream, paths.map(|group| four_letter::wcha([group])), || {
-                    workers.check_complete()
-                })
+                write_groups(stream, watch_scan::by_path(Workers::of(server), Modes::ALL), four_letter::wcha)
             }
             Word::Wchc => {
-                let workers = Workers::of(server);
-                let sessions = watch_scan::by_session(workers.clone());
-                write_groups(stream, sessions.map(|group| four_letter::wchc([group])), || {
-                    workers.check_complete()
-                })
+                write_groups(stream, watch_scan::by_session(Workers::of(server)), four_letter::wchc)
             }
             Word::Wchp => {
-                let workers = Workers::of(server);
-                let paths = watch_scan::sessions_by_path(workers.clone());
-                write_groups(stream, paths.map(|group| four_letter::wchp([group])), || {
-                    workers.check_complete()
-                })
+                write_groups(stream, watch_scan::sessions_by_path(Workers::of(server)), four_letter::wchp)
             }
             Word::Wchs => four_letter::wchs(watch_scan::totals(&Workers::of(server))),
         }
     }
 }
 
-/// Joins `lists` of one group each. Returns the empty line that ends the list, or nothing if the list is incomplete.
-fn write_groups(
+/// Formats each group as a list, and joins those. Returns the empty line that ends the list, or nothing if the list is incomplete.
+fn write_groups<G>(
     stream: &mut impl Write,
-    mut lists: impl Iterator<Item = String>,
-    check_complete: impl FnOnce() -> io::Result<()>,
+    groups: impl IntoIterator<Item = io::Result<G>>,
+    format: impl Fn([G; 1]) -> String,
 ) -> String {
-    let written: io::Result<()> =
-        lists.try_for_each(|list| stream.write_all(list.strip_suffix('\n').unwrap_or(&list).as_bytes()));
-    written.and_then(|()| check_complete()).map_or(String::new(), |()| "\n".to_owned())
+    let written = groups.into_iter().try_for_each(|group| {
+        let list = format([group?]);
+        stream.write_all(list.strip_suffix('\n').unwrap_or(&list).as_bytes())
+    });
+    written.map_or(String::new(), |()| "\n".to_owned())
 }
 
 fn word_of(bytes: &[u8]) -> Option<Word> {
@@ -208,11 +198,17 @@ mod tests {
     #[test]
     fn groups_are_joined_to_one_list_that_ends_only_if_it_is_complete() {
         let groups = [("/a", [SessionId(1)]), ("/b", [SessionId(2)])];
-        let lists = || groups.into_iter().map(|group| four_letter::wchp([group]));
         let mut text = Vec::new();
-        let end = write_groups(&mut text, lists(), || Ok(()));
+        let end = write_groups(&mut text, groups.map(Ok), four_letter::wchp);
         assert_eq!(String::from_utf8(text).unwrap() + &end, four_letter::wchp(groups));
-        assert_eq!(write_groups(&mut &mut [0; 9][..], lists(), || Ok(())), "");
-        assert_eq!(write_groups(&mut Vec::new(), lists(), || Err(io::ErrorKind::TimedOut.into())), "");
+        assert_eq!(write_groups(&mut &mut [0; 9][..], groups.map(Ok), four_letter::wchp), "");
+        assert_eq!(
+            write_groups(
+                &mut Vec::new(),
+                [Ok(groups[0]), Err(io::ErrorKind::TimedOut.into())],
+                four_letter::wchp
+            ),
+            ""
+        );
     }
 }

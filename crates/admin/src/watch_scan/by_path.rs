@@ -4,12 +4,13 @@
 //! watchers of those are then read in batches.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use ostler_engine::Modes;
 use ostler_types::SessionId;
 
-use super::{Tables, next_batch, paths_in};
+use super::{Tables, list, next_batch, paths_in};
 
 /// Memory of a window. It holds about 600,000 short paths.
 const WINDOW_BYTES: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
@@ -21,23 +22,25 @@ const ENTRY_BYTES: usize = 80;
 type Group = (String, Vec<(SessionId, Modes)>);
 
 /// The paths with data watches and their sessions, both sorted.
-pub(crate) fn sessions_by_path(tables: impl Tables) -> impl Iterator<Item = (String, Vec<SessionId>)> {
-    by_path(tables, Modes::DATA_TABLE)
-        .map(|(path, watchers)| (path, watchers.into_iter().map(|(session, _)| session).collect()))
+pub(crate) fn sessions_by_path(
+    tables: impl Tables,
+) -> impl Iterator<Item = io::Result<(String, Vec<SessionId>)>> {
+    let sessions =
+        |(path, watchers): Group| (path, watchers.into_iter().map(|(session, _)| session).collect());
+    by_path(tables, Modes::DATA_TABLE).map(move |group| group.map(sessions))
 }
 
 /// The paths on which any of `modes` is held, and the sessions that hold them, both sorted.
-pub(crate) fn by_path(tables: impl Tables, modes: Modes) -> impl Iterator<Item = Group> {
+pub(crate) fn by_path(tables: impl Tables, modes: Modes) -> impl Iterator<Item = io::Result<Group>> {
     let (mut paths, mut next_start) = (BTreeMap::new().into_iter(), Some(String::new()));
-    let batches = std::iter::from_fn(move || {
+    list(tables, move |tables| {
         if paths.len() == 0 {
-            let window = Window::read(&tables, modes, &next_start.take()?);
+            let window = Window::read(tables, modes, &next_start.take()?);
             (paths, next_start) = (window.paths.into_iter(), window.end);
         }
         let batch = next_batch(&mut paths, |(path, watchers)| watchers + path.len() / 64);
-        Some(read(&tables, modes, batch.into_iter().map(|(path, _)| path).collect()))
-    });
-    batches.flatten().filter(|(_, watchers)| !watchers.is_empty())
+        Some(read(tables, modes, batch.into_iter().map(|(path, _)| path).collect()))
+    })
 }
 
 /// The watched paths in a range, with their numbers of watchers.
@@ -99,6 +102,7 @@ fn read(tables: &impl Tables, modes: Modes, paths: Arc<[String]>) -> Vec<Group> 
         });
         found.into_iter().flatten().for_each(|(at, watcher)| groups[at].1.push(watcher));
     }
+    groups.retain(|(_, watchers)| !watchers.is_empty());
     for (_, watchers) in &mut groups {
         watchers.sort_unstable_by_key(|&(session, _)| session);
         watchers.dedup_by_key(|&mut (session, _)| session);

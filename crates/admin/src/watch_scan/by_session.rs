@@ -1,23 +1,24 @@
 //! The watched paths of each session.
 
+use std::io;
+
 use ostler_engine::WatchCursor;
 use ostler_types::SessionId;
 
-use super::{DataWatcher, STEP_VISITS, Tables, data_watchers, next_batch};
+use super::{DataWatcher, STEP_VISITS, Tables, data_watchers, list, next_batch};
 
 /// The sessions with data watches and their paths, both sorted. It holds the paths of one session, or of a few small ones.
-pub(crate) fn by_session(tables: impl Tables) -> impl Iterator<Item = (SessionId, Vec<String>)> {
+pub(crate) fn by_session(tables: impl Tables) -> impl Iterator<Item = io::Result<(SessionId, Vec<String>)>> {
     let mut watchers = data_watchers(&tables);
     watchers.sort_unstable();
     // A session that moves may briefly have two connections.
     let sessions: Vec<Vec<DataWatcher>> =
         watchers.chunk_by(|one, other| one.session == other.session).map(<[_]>::to_vec).collect();
     let mut sessions = sessions.into_iter();
-    let batches = std::iter::from_fn(move || {
+    list(tables, move |tables| {
         let batch = next_batch(&mut sessions, |session| session.iter().map(|watcher| watcher.paths).sum());
-        (!batch.is_empty()).then(|| read(&tables, &batch))
-    });
-    batches.flatten().filter(|(_, paths)| !paths.is_empty())
+        (!batch.is_empty()).then(|| read(tables, &batch))
+    })
 }
 
 fn read(tables: &impl Tables, sessions: &[Vec<DataWatcher>]) -> Vec<(SessionId, Vec<String>)> {
@@ -49,6 +50,7 @@ fn read(tables: &impl Tables, sessions: &[Vec<DataWatcher>]) -> Vec<(SessionId, 
             unread = rest;
         }
     }
+    groups.retain(|(_, paths)| !paths.is_empty());
     for (_, paths) in &mut groups {
         paths.sort_unstable();
         paths.dedup();

@@ -10,7 +10,6 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::rc::Rc;
 
 use ostler_engine::{ConnId, Modes, WatchTable};
 use ostler_runtime::messages::WorkerHandle;
@@ -38,21 +37,17 @@ pub(crate) trait Tables {
         table: usize,
         step: impl FnOnce(&WatchTable, SessionOf<'_>) -> T + Send + 'static,
     ) -> Option<T>;
+
+    /// Whether every step so far was answered.
+    fn is_complete(&self) -> bool;
 }
 
 /// The I/O threads, each with whether it has failed to answer. Such a thread is omitted from the rest of a report.
-#[derive(Clone)]
-pub(crate) struct Workers<'a>(Rc<[(&'a WorkerHandle, Cell<bool>)]>);
+pub(crate) struct Workers<'a>(Vec<(&'a WorkerHandle, Cell<bool>)>);
 
 impl Workers<'_> {
     pub(crate) fn of(server: &ServerHandle) -> Workers<'_> {
         Workers(server.workers.iter().map(|worker| (worker, Cell::new(false))).collect())
-    }
-
-    /// Fails if a thread was omitted, by this value or by a clone.
-    pub(crate) fn check_complete(&self) -> io::Result<()> {
-        let has_failed = self.0.iter().any(|(_, has_failed)| has_failed.get());
-        if has_failed { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 }
 
@@ -72,6 +67,10 @@ impl Tables for Workers<'_> {
         }
         let result = worker.run_step(|frontend| step(frontend.watch_table(), &|id| frontend.session_of(id)));
         result.recv_timeout(QUERY_TIMEOUT).inspect_err(|_| has_failed.set(true)).ok()
+    }
+
+    fn is_complete(&self) -> bool {
+        !self.0.iter().any(|(_, has_failed)| has_failed.get())
     }
 }
 
@@ -125,6 +124,23 @@ fn paths_in(tables: &impl Tables, table: usize, modes: Modes) -> impl Iterator<I
         Some(page)
     });
     pages.flatten()
+}
+
+/// Lists the groups of all batches that `next` reads. Ends with an error if a table was omitted.
+fn list<T: Tables, G>(
+    tables: T,
+    mut next: impl FnMut(&T) -> Option<Vec<G>>,
+) -> impl Iterator<Item = io::Result<G>> {
+    let (mut tables, mut batch) = (Some(tables), Vec::new().into_iter());
+    std::iter::from_fn(move || {
+        while batch.len() == 0 {
+            match next(tables.as_ref()?) {
+                Some(groups) => batch = groups.into_iter(),
+                None => return (!tables.take()?.is_complete()).then(|| Err(io::ErrorKind::TimedOut.into())),
+            }
+        }
+        batch.next().map(Ok)
+    })
 }
 
 /// Takes the next items whose weights add up to one step, and at least one if there is any.

@@ -17,6 +17,10 @@ impl Tables for &Fixed {
     fn step<T>(&self, table: usize, step: impl FnOnce(&WatchTable, SessionOf<'_>) -> T) -> Option<T> {
         Some(step(&self.0[table], &|id| Some(session(table, id))))
     }
+
+    fn is_complete(&self) -> bool {
+        true
+    }
 }
 
 #[test]
@@ -50,9 +54,9 @@ fn reports_in_many_steps_and_passes_equal_those_of_all_watches_at_once() {
     let watches = paths.values().map(Vec::len).sum::<usize>() as u64;
     let expected = WatchTotals { connections: sessions.len() as u64, paths: paths.len() as u64, watches };
     assert_eq!(totals(&&tables), expected);
-    assert!(by_path(&tables, Modes::ALL).eq(any_by_path));
-    assert!(sessions_by_path(&tables).eq(paths));
-    assert!(by_session(&tables).eq(sessions));
+    assert!(by_path(&tables, Modes::ALL).map(Result::unwrap).eq(any_by_path));
+    assert!(sessions_by_path(&tables).map(Result::unwrap).eq(paths));
+    assert!(by_session(&tables).map(Result::unwrap).eq(sessions));
 }
 
 #[test]
@@ -60,4 +64,27 @@ fn a_server_without_watches_has_empty_reports() {
     let tables = Fixed(vec![WatchTable::default()]);
     assert_eq!(totals(&&tables), WatchTotals::default());
     assert_eq!((by_path(&tables, Modes::ALL).count(), by_session(&tables).count()), (0, 0));
+}
+
+/// A table whose thread never answers.
+struct Silent;
+
+impl Tables for Silent {
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn step<T>(&self, _: usize, _: impl FnOnce(&WatchTable, SessionOf<'_>) -> T) -> Option<T> {
+        None
+    }
+
+    fn is_complete(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_list_that_omits_a_table_ends_with_an_error() {
+    assert!(by_path(Silent, Modes::ALL).map(|group| group.is_err()).eq([true]));
+    assert!(by_session(Silent).map(|group| group.is_err()).eq([true]));
 }

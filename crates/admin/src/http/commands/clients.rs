@@ -123,19 +123,17 @@ pub(super) fn dump(report: DumpReport) -> Dump {
 
 /// Writes the paths by session.
 pub(super) fn watches(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
-    let workers = Workers::of(server);
-    let sessions = watch_scan::by_session(workers.clone());
-    write_map(out, name, "session_id_to_watched_paths", sessions.map(|(session, paths)| (session.0, paths)))?;
-    workers.check_complete()
+    let sessions = watch_scan::by_session(Workers::of(server));
+    let entries = sessions.map(|group| group.map(|(session, paths)| (session.0, paths)));
+    write_map(out, name, "session_id_to_watched_paths", entries)
 }
 
 /// Writes the sessions by path.
 pub(super) fn watches_by_path(server: &ServerHandle, name: &str, out: &mut Parts) -> io::Result<()> {
     let ids = |sessions: Vec<SessionId>| -> Vec<i64> { sessions.iter().map(|session| session.0).collect() };
-    let workers = Workers::of(server);
-    let paths = watch_scan::sessions_by_path(workers.clone());
-    write_map(out, name, "path_to_session_ids", paths.map(|(path, sessions)| (path, ids(sessions))))?;
-    workers.check_complete()
+    let paths = watch_scan::sessions_by_path(Workers::of(server));
+    let entries = paths.map(|group| group.map(|(path, sessions)| (path, ids(sessions))));
+    write_map(out, name, "path_to_session_ids", entries)
 }
 
 #[derive(Serialize)]

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::io;
 
 use hyper::StatusCode;
+use serde::ser::{Error as _, SerializeMap};
 use serde::{Serialize, Serializer};
 use serde_json::ser::Formatter;
 
@@ -46,7 +47,7 @@ pub(super) fn write_map<K: Serialize, V: Serialize>(
     out: impl io::Write,
     command: &str,
     field: &str,
-    entries: impl Iterator<Item = (K, V)>,
+    entries: impl Iterator<Item = io::Result<(K, V)>>,
 ) -> io::Result<()> {
     let fields = Ordered(vec![(field.to_owned(), Entries(RefCell::new(entries)))]);
     Ok(serialize(out, Reply { fields, command, error: None })?)
@@ -54,9 +55,14 @@ pub(super) fn write_map<K: Serialize, V: Serialize>(
 
 struct Entries<I>(RefCell<I>);
 
-impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>> Serialize for Entries<I> {
+impl<K: Serialize, V: Serialize, I: Iterator<Item = io::Result<(K, V)>>> Serialize for Entries<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(&mut *self.0.borrow_mut())
+        let mut map = serializer.serialize_map(None)?;
+        for entry in &mut *self.0.borrow_mut() {
+            let (key, value) = entry.map_err(S::Error::custom)?;
+            map.serialize_entry(&key, &value)?;
+        }
+        map.end()
     }
 }
 
@@ -143,7 +149,7 @@ mod tests {
     async fn a_map_that_is_written_entry_by_entry_looks_the_same() {
         for map in [BTreeMap::new(), BTreeMap::from([(-1, vec!["/a", "/b"]), (2, vec!["/c"])])] {
             let mut written = Vec::new();
-            write_map(&mut written, "c", "f", map.iter().filter(|_| true)).unwrap();
+            write_map(&mut written, "c", "f", map.iter().map(Ok)).unwrap();
             let whole = text(answer("c", Ordered(vec![("f".to_owned(), map)]))).await;
             assert_eq!(String::from_utf8(written).unwrap(), whole);
         }

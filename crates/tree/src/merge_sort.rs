@@ -28,10 +28,18 @@ impl<T: Copy> MergeSort<T> {
         std::mem::take(&mut self.items)
     }
 
-    /// Makes up to `most` comparisons, and returns whether it must be called again.
-    pub fn sort_some(&mut self, most: usize, compare: impl Fn(T, T) -> Ordering) -> bool {
+    /// Sorts until the work has reached `budget`, and returns whether it must be called again. `compare` returns the order
+    /// and its work beyond one unit; all work is added to `spent`.
+    pub fn sort_some(
+        &mut self,
+        budget: usize,
+        spent: &mut usize,
+        compare: impl Fn(T, T) -> (Ordering, usize),
+    ) -> bool {
         let MergeSort { items, width, merged, from_left } = self;
-        for _ in 0..most {
+        let limit = *spent + budget;
+        while *spent < limit {
+            *spent += 1;
             if *width >= items.len() {
                 return false;
             }
@@ -39,11 +47,12 @@ impl<T: Copy> MergeSort<T> {
             let pair = &items[start..items.len().min(start + 2 * *width)];
             let (left, right) = pair.split_at(pair.len().min(*width));
             match (&left[*from_left..], &right[taken - *from_left..]) {
-                (&[a, ..], &[b, ..]) if compare(a, b).is_le() => {
-                    merged.push(a);
-                    *from_left += 1;
+                (&[a, ..], &[b, ..]) => {
+                    let (order, work) = compare(a, b);
+                    *spent += work;
+                    merged.push(if order.is_le() { a } else { b });
+                    *from_left += usize::from(order.is_le());
                 }
-                (&[_, ..], &[b, ..]) => merged.push(b),
                 (left, right) => {
                     merged.extend(left.iter().chain(right));
                     *from_left = 0;
@@ -56,5 +65,25 @@ impl<T: Copy> MergeSort<T> {
             }
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn costly_comparisons_end_a_step_early() {
+        let steps = |work| {
+            let mut sort = MergeSort::new((0..64).rev().collect());
+            let mut steps = 1;
+            while sort.sort_some(1_000, &mut 0, |a: u8, b| (a.cmp(&b), work)) {
+                steps += 1;
+            }
+            assert!(sort.take_items().into_iter().eq(0..64));
+            steps
+        };
+        // Reversed input takes 32 comparisons in each of 6 passes.
+        assert_eq!((steps(0), steps(1_000)), (1, 6 * 32 + 1));
     }
 }

@@ -119,8 +119,8 @@ impl<'s> View<'s> {
         names.join("/")
     }
 
-    /// Compares two znodes as their paths compare, without building the paths.
-    pub fn compare_paths(&self, a: ZnodeKey, b: ZnodeKey) -> Ordering {
+    /// Compares two znodes as their paths compare, without building the paths. Also returns the number of ancestors visited.
+    pub fn compare_paths(&self, a: ZnodeKey, b: ZnodeKey) -> (Ordering, usize) {
         compare_paths(a.0, b.0, |id| self.identity(ZnodeKey(id)))
     }
 
@@ -231,7 +231,7 @@ mod tests {
         let (session, mut cursor) = (crate::session_id(ostler_types::Slot(1), 1, 1), ScanCursor::default());
         let mut ephemerals: Vec<_> =
             std::iter::from_fn(|| view.scan_ephemerals(session, &mut cursor)).flatten().collect();
-        ephemerals.sort_by(|&a, &b| view.compare_paths(a, b));
+        ephemerals.sort_by(|&a, &b| view.compare_paths(a, b).0);
         let mut existing: Vec<_> = PATHS.iter().filter_map(|path| view.lookup(path)).collect();
         existing.retain(|&znode| view.owner(znode) != Owner::Persistent);
         existing.sort_by_key(|&znode| view.path(znode));

@@ -262,7 +262,7 @@ impl ZnodeStore {
     }
 
     /// Compares two znodes as their paths compare, without building the paths.
-    pub(crate) fn compare_paths(&self, a: ZnodeId, b: ZnodeId) -> Ordering {
+    pub(crate) fn compare_paths(&self, a: ZnodeId, b: ZnodeId) -> (Ordering, usize) {
         compare_paths(a, b, |id| self.get(id))
     }
 
@@ -434,11 +434,16 @@ impl ZnodeStore {
     }
 }
 
-/// Compares two znodes as their paths compare. `get` provides their names and ancestors.
-pub(crate) fn compare_paths<'z>(a: ZnodeId, b: ZnodeId, get: impl Fn(ZnodeId) -> &'z Znode) -> Ordering {
+/// Compares two znodes as their paths compare. `get` provides their names and ancestors. Also returns the number of
+/// ancestors that this has visited.
+pub(crate) fn compare_paths<'z>(
+    a: ZnodeId,
+    b: ZnodeId,
+    get: impl Fn(ZnodeId) -> &'z Znode,
+) -> (Ordering, usize) {
     let (first, second) = (get(a), get(b));
     if first.parent() == second.parent() {
-        return first.name_bytes().cmp(second.name_bytes());
+        return (first.name_bytes().cmp(second.name_bytes()), 0);
     }
     let upwards = |id| std::iter::successors(Some(id), |&id| get(id).parent());
     let (depth_a, depth_b) = (upwards(a).count(), upwards(b).count());
@@ -450,7 +455,7 @@ pub(crate) fn compare_paths<'z>(a: ZnodeId, b: ZnodeId, get: impl Fn(ZnodeId) ->
         .expect("both are below the root");
     // The slash takes part in the order: "/a-b" comes before "/a/b".
     let component = |fork, end| get(fork).name_bytes().iter().chain((fork != end).then_some(&b'/'));
-    component(fork_a, a).cmp(component(fork_b, b))
+    (component(fork_a, a).cmp(component(fork_b, b)), depth_a + depth_b)
 }
 
 #[inline]
@@ -666,7 +671,7 @@ mod tests {
         for &a in &all {
             for &b in &all {
                 let paths = [a, b].map(|id| znodes.path(id));
-                assert_eq!(znodes.compare_paths(a, b), paths[0].cmp(&paths[1]), "{paths:?}");
+                assert_eq!(znodes.compare_paths(a, b).0, paths[0].cmp(&paths[1]), "{paths:?}");
             }
         }
     }

@@ -56,6 +56,6 @@ impl Ending {
 
     /// Performs one step of the sort, and returns whether there are more.
     fn sort_some(&mut self, state: &State) -> bool {
-        self.ids.sort_some(MERGE_STEP, |a, b| state.tree.znodes.compare_paths(a, b))
+        self.ids.sort_some(MERGE_STEP, &mut 0, |a, b| state.tree.znodes.compare_paths(a, b))
     }
 }

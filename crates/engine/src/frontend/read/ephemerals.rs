@@ -46,7 +46,11 @@ impl EphemeralList {
                     None => self.stage = Stage::Sorting(MergeSort::new(std::mem::take(found))),
                 },
                 Stage::Sorting(sort) => {
-                    if !sort.sort_some(COMPARISONS_PER_VISIT, |a, b| view.compare_paths(a, b)) {
+                    let mut work = 0;
+                    let has_more =
+                        sort.sort_some(COMPARISONS_PER_VISIT, &mut work, |a, b| view.compare_paths(a, b));
+                    part.spend(work.saturating_sub(COMPARISONS_PER_VISIT) / COMPARISONS_PER_VISIT);
+                    if !has_more {
                         let sorted = sort.take_items();
                         part.writer.length(Some(sorted.len()));
                         self.stage = Stage::Writing(sorted.into_iter());

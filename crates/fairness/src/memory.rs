@@ -30,8 +30,8 @@ impl MemoryShares {
 
     pub fn is_exceeded_by(&self, tenant: &Tenant, state: &State) -> bool {
         let (znodes, bytes) = state.tenant_size(tenant);
-        // A count of each tenant's unpacked znodes would slow down every write.
-        let used = znodes.saturating_mul(state.mean_znode_footprint()).saturating_add(bytes);
+        // A count of each tenant's unpacked znodes would slow down every write, and a mean would charge it for others.
+        let used = state.min_footprint_of(znodes).saturating_add(bytes);
         self.share_bytes.is_some_and(|share| used > share * u64::from(tenant.weight))
     }
 }

@@ -42,10 +42,11 @@ impl ZnodeRef<'_> {
 }
 
 impl State {
-    /// The mean memory of this tree's znodes, without their names and data.
-    pub fn mean_znode_footprint(&self) -> u64 {
+    /// A lower bound for the memory of any `count` of this tree's znodes, without their names and data.
+    pub fn min_footprint_of(&self, count: u64) -> u64 {
         let znodes = &self.tree.znodes;
-        ZNODE + znodes.usage().unpacked * UNPACKED / znodes.len() as u64
+        let packed = znodes.len() as u64 - znodes.usage().unpacked;
+        count * ZNODE + count.saturating_sub(packed) * UNPACKED
     }
 
     /// Estimated memory of the znodes and their ACLs.

@@ -57,10 +57,14 @@ pub(super) enum PeerQuery {
     Placement(PlacementRequest),
 }
 
+/// The reply of a server that no longer reads its state.
+const STOPPING: &[u8] = br#""stopping""#;
+
 /// The reason for a missing reply.
 #[derive(Debug)]
 pub(super) enum Failure {
     Unsupported,
+    Stopping,
     Ask(AskError),
 }
 
@@ -68,6 +72,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Unsupported => f.write_str("its release does not support this request"),
+            Failure::Stopping => f.write_str("it is stopping"),
             Failure::Ask(error) => error.fmt(f),
         }
     }
@@ -103,7 +108,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
     let answer = match serde_json::from_slice(query) {
         Ok(PeerQuery::Account) => serde_json::to_vec(&MemberStatus::own(context)),
         Ok(PeerQuery::History) => serde_json::to_vec(&History::own(context)),
-        Ok(PeerQuery::Sessions) => serde_json::to_vec(&sessions::ServerSessions::gather(context).ok()),
+        Ok(PeerQuery::Sessions) => unless_stopping(sessions::ServerSessions::gather(context).ok()),
         Ok(PeerQuery::Session(id)) => Ok(sessions::record_of(&id, context)),
         Ok(PeerQuery::Losses) => serde_json::to_vec(&losses::own(context)),
         Ok(PeerQuery::Hot) => serde_json::to_vec(&hot::ServerLoad::gather(context)),
@@ -115,16 +120,20 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
             Ok(b"null".to_vec())
         }
         Ok(PeerQuery::Opened { from_ms, until_ms }) => {
-            serde_json::to_vec(&journal::opened_sessions(from_ms, until_ms, context))
+            unless_stopping(journal::opened_sessions(from_ms, until_ms, context))
         }
         Ok(PeerQuery::Details) => serde_json::to_vec(&Details::own(context)),
-        Ok(PeerQuery::Connections) => serde_json::to_vec(&connections::own(context).ok()),
+        Ok(PeerQuery::Connections) => unless_stopping(connections::own(context).ok()),
         Ok(PeerQuery::Disconnect(disconnect)) => serde_json::to_vec(&disconnect.execute(context)),
         Ok(PeerQuery::Placement(request)) => serde_json::to_vec(&context.server.execute(request)),
         // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".
         Err(_) => Ok(b"null".to_vec()),
     };
     answer.expect("replies always serialize")
+}
+
+fn unless_stopping(reply: Option<impl Serialize>) -> serde_json::Result<Vec<u8>> {
+    reply.map_or_else(|| Ok(STOPPING.to_vec()), |reply| serde_json::to_vec(&reply))
 }
 
 /// Returns the other members.
@@ -139,8 +148,9 @@ pub(super) fn query_each<T: DeserializeOwned>(
     servers: &[ServerId],
     query: &PeerQuery,
 ) -> Vec<(i64, Result<T, Failure>)> {
-    let reply = |asked: Asked| {
-        serde_json::from_slice(&asked.wait().map_err(Failure::Ask)?).map_err(|_| Failure::Unsupported)
+    let reply = |asked: Asked| match &asked.wait().map_err(Failure::Ask)?[..] {
+        STOPPING => Err(Failure::Stopping),
+        reply => serde_json::from_slice(reply).map_err(|_| Failure::Unsupported),
     };
     send(context, servers, query, QUERY_TIMEOUT).into_iter().map(|(id, asked)| (id, reply(asked))).collect()
 }

@@ -132,7 +132,7 @@ impl RecoveryWatch {
         for (_, reply) in query_each::<Vec<(i64, Client)>>(context, &others(context), &query) {
             match reply {
                 Ok(theirs) => opened.extend(theirs),
-                Err(Failure::Ask(AskError::Late(_))) => return,
+                Err(Failure::Stopping | Failure::Ask(AskError::Late(_))) => return,
                 Err(_) => {}
             }
         }

@@ -5,28 +5,37 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from pathlib import Path
+from typing import TYPE_CHECKING
 
-REPOSITORY = Path(__file__).resolve().parent.parent
-BUILD = ["cargo", "build", "--release", "--locked", "-p", "ostler", "--features", "gssapi"]
+import platforms
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+BUILD = ["cargo", "build", "--locked", "-p", "ostler", "--features", "gssapi"]
 KERBEROS_LIBRARY = "libgssapi_krb5.so.2"
 
 
-def build(cross_target: str | None = None) -> Path:
-    """Builds it for this machine or for another target of Rust, unless it is up to date."""
-    command, environment = list(BUILD), dict(os.environ)
+def build(target: platforms.Target | None = None, profile: str = "release") -> Path:
+    """Builds it for this machine or for another target, unless it is up to date."""
+    command, environment, directory = [*BUILD, "--profile", profile], dict(os.environ), platforms.BUILD_DIRECTORY
     needs = "MIT Kerberos and libclang (on Debian: apt-get install libkrb5-dev libclang-dev pkg-config)"
-    if cross_target:
-        command += ["--target", cross_target]
+    if target and not target.is_native:
+        directory = directory / "cross"
+        command += ["--target", target.triple, "--target-dir", str(directory)]
+        directory = directory / target.triple
+        environment, sysroot = platforms.rust_environment(target), platforms.sysroot(target)
+        prefix = f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}"
         # The C compiler for the target links, too: Debian's gcc-aarch64-linux-gnu or gcc-x86-64-linux-gnu.
-        linker = f"CARGO_TARGET_{cross_target.upper().replace('-', '_')}_LINKER"
-        environment.setdefault(linker, cross_target.replace("-unknown", "") + "-gcc")
-        # libgssapi-sys does not use pkg-config for another target, and finds no library in Debian's directories without it.
+        environment.setdefault(f"{prefix}_LINKER", target.tool("gcc"))
+        # libgssapi-sys does not use pkg-config for another target. The headers of Kerberos are the same for all architectures.
         environment.setdefault("LIBGSSAPI_IMPL", "mit")
-        needs = f"`rustup target add {cross_target}`, {environment[linker]}, libclang-dev, and libkrb5-dev of that architecture"
-    if subprocess.run(command, cwd=REPOSITORY, env=environment, check=False).returncode != 0:
+        environment.setdefault("LIBGSSAPI_PREFIX", str(sysroot))
+        environment.setdefault(f"{prefix}_RUSTFLAGS", f"-Clink-arg=-Wl,-rpath-link,{sysroot / 'lib'}")
+        needs = f"{environment[f'{prefix}_LINKER']} with its C library, {needs}"
+    if subprocess.run(command, cwd=platforms.REPOSITORY, env=environment, check=False).returncode != 0:
         raise ValueError(f"the program could not be built. It needs {needs}")
-    return REPOSITORY / environment.get("CARGO_TARGET_DIR", "target") / (cross_target or "") / "release" / "ostler"
+    return directory / profile / "ostler"
 
 
 def has_kerberos(program: Path) -> bool:
@@ -34,15 +43,15 @@ def has_kerberos(program: Path) -> bool:
     return KERBEROS_LIBRARY.encode() + b"\0" in program.read_bytes()
 
 
-def choose(given: Path | None, cross_target: str | None = None) -> Path:
+def choose(given: Path | None, target: platforms.Target | None = None) -> Path:
     """The program of the option --program, or a new build. Warns if it has no Kerberos."""
-    program = given or build(cross_target)
+    program = given or build(target)
     if not has_kerberos(program):
         if not given:
             raise ValueError(f"{program} does not link to {KERBEROS_LIBRARY}: build it with MIT Kerberos, not with Heimdal")
         print(
             f"warning: {program} was built without Kerberos, so its servers will refuse JAAS files with Krb5LoginModule. "
-            f"Omit --program, or build it with `{' '.join(BUILD)}`",
+            f"Omit --program, or build it with `{' '.join(BUILD)} --release`",
             file=sys.stderr,
         )
     return program

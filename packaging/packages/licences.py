@@ -19,9 +19,9 @@ NAME = re.compile(r"(LICEN[CS]E|COPYING|COPYRIGHT|NOTICE|UNLICENSE)([-._].*)?", 
 DEPTH = 4
 
 
-def text() -> str:
+def text(triple: str, *, kerberos: bool) -> str:
     """Names of the libraries with their licences, then each text once."""
-    packages = sorted(linked(), key=lambda package: (package["name"], package["version"]))
+    packages = sorted(linked(triple, kerberos=kerberos), key=lambda package: (package["name"], package["version"]))
     names: dict[str, list[str]] = {}
     lines = ["The program is linked with these libraries and Rust's own (MIT OR Apache-2.0). The texts of their licences follow.", ""]
     for package in packages:
@@ -34,10 +34,10 @@ def text() -> str:
     return "\n".join(lines) + "\n"
 
 
-def linked() -> Iterator[dict[str, Any]]:
-    """The packages that `ostler` is made of on this machine, without those that only build or test it."""
-    host = next(line.split()[1] for line in toolchain.run(["rustc", "-vV"]).splitlines() if line.startswith("host:"))
-    command = ["cargo", "metadata", "--format-version=1", "--locked", "--features", "ostler/gssapi", "--filter-platform", host]
+def linked(triple: str, *, kerberos: bool) -> Iterator[dict[str, Any]]:
+    """The packages that `ostler` is made of on a target of Rust, without those that only build or test it."""
+    features = ["--features", "ostler/gssapi"] if kerberos else []
+    command = ["cargo", "metadata", "--format-version=1", "--locked", *features, "--filter-platform", triple]
     done = subprocess.run(command, cwd=toolchain.REPOSITORY, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise toolchain.SetupError(f"`{' '.join(command)}` failed:\n{done.stderr}")

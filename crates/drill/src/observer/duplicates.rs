@@ -14,8 +14,12 @@ use crate::names::{parent, pattern};
 const MAX_FOLLOWED: usize = 100;
 /// Number of different earlier creates that are remembered.
 const MAX_REMEMBERED: usize = 1 << 16;
-/// Two intervals count as equal if the shorter has this share of the longer.
-const EQUAL_INTERVALS: f64 = 0.75;
+/// Number of equal intervals that make a rhythm. Fewer occur by chance between creates with random pauses.
+const RHYTHM_INTERVALS: usize = 4;
+/// Intervals count as equal if the shortest has this share of the longest.
+const EQUAL_INTERVALS: f64 = 0.9;
+/// A create breaks the rhythm if it comes within this share of the interval.
+const EARLY: f64 = 0.7;
 
 /// A znode whose reply was lost, and the one that the application created in its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +82,8 @@ impl LostCreate {
 #[derive(Debug, Default)]
 pub(super) struct LostCreates {
     followed: Vec<LostCreate>,
-    /// The last two times of each request for a persistent sequential znode, by its hash.
-    earlier: BTreeMap<u64, (Option<Instant>, Instant)>,
+    /// The latest times of each request for a persistent sequential znode, by its hash.
+    earlier: BTreeMap<u64, Vec<Instant>>,
 }
 
 impl LostCreates {
@@ -130,12 +134,13 @@ impl LostCreates {
         }
         let mut hasher = DefaultHasher::new();
         (&creation.requested, creation.data_hash).hash(&mut hasher);
-        let previous = self.earlier.get(&hasher.finish()).copied();
-        self.earlier.insert(hasher.finish(), (previous.map(|(_, last)| last), now));
-        let (Some(before_last), last) = previous? else { return Some(now) };
-        let (first, second) = (last - before_last, now - last);
-        let is_regular = first.min(second) >= first.max(second).mul_f64(EQUAL_INTERVALS);
-        Some(if is_regular { now + first.min(second).mul_f64(EQUAL_INTERVALS) } else { now })
+        let times = self.earlier.entry(hasher.finish()).or_default();
+        times.push(now);
+        times.drain(..times.len().saturating_sub(RHYTHM_INTERVALS + 1));
+        let intervals = times.windows(2).map(|pair| pair[1] - pair[0]);
+        let (shortest, longest) = intervals.clone().min().zip(intervals.max())?;
+        let is_regular = times.len() > RHYTHM_INTERVALS && shortest >= longest.mul_f64(EQUAL_INTERVALS);
+        Some(if is_regular { now + shortest.mul_f64(EARLY) } else { now })
     }
 
     /// An ephemeral znode among these is a duplicate only if the application keeps it, which the caller must check.

@@ -249,14 +249,14 @@ fn a_consumed_queue_item_may_be_repeated_after_a_search() {
 #[test]
 fn among_equal_queue_items_only_an_early_one_in_a_regular_series_is_a_retry() {
     for (intervals_ms, is_duplicate) in
-        [([1_000, 1_000, 100], true), ([1_000, 1_000, 1_000], false), ([300, 1_000, 100], false)]
+        [([500, 500, 500, 500, 100], true), ([500; 5], false), ([400, 500, 500, 500, 100], false)]
     {
         let mut scene = Scene::new();
         scene.settle();
         scene.create("/q/n-", CreateMode::PersistentSequential, 1);
         for (index, interval_ms) in intervals_ms.into_iter().enumerate() {
             scene.now += Duration::from_millis(interval_ms);
-            let create = if index == 1 { Scene::create_without_reply } else { Scene::create };
+            let create = if index == 3 { Scene::create_without_reply } else { Scene::create };
             create(&mut scene, "/q/n-", CreateMode::PersistentSequential, 1);
         }
         let deficits = scene.deficits();

@@ -115,8 +115,10 @@ impl Relay {
         for (index, mut socket) in std::mem::take(&mut self.sockets) {
             if let Socket::Bound(bound) = socket {
                 let address = bound.local_addr().map_err(DrillError::System)?;
-                let listener =
-                    bound.listen(BACKLOG).map_err(|source| DrillError::Listen { address, source })?;
+                let listener = bound
+                    .set_reuseaddr(true)
+                    .and_then(|()| bound.listen(BACKLOG))
+                    .map_err(|source| DrillError::Listen { address, source })?;
                 socket =
                     Socket::Listening(address, runtime.spawn(accept(listener, index, self.shared.clone())));
             }
@@ -185,8 +187,13 @@ impl Relay {
 
 fn bind(address: SocketAddr) -> Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-    let bound = socket
-        .and_then(|socket| socket.set_reuseaddr(true).and_then(|()| socket.bind(address)).map(|()| socket));
+    let bound = socket.and_then(|socket| {
+        // Address reuse disregards the closed connections of an earlier listener. Left on, it would let another program bind too.
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.set_reuseaddr(false)?;
+        Ok(socket)
+    });
     bound.map_err(|source| DrillError::Listen { address, source })
 }
 

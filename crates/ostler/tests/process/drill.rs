@@ -92,7 +92,7 @@ fn each_failure_has_its_effect_on_a_session() {
         assert_eq!(drill.ask("lose-reply /app"), "ok");
         client.create("/other", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         let lost = client.create("/app/me", b"", &open_acl(), CreateMode::Ephemeral).await;
-        assert!(matches!(lost, Err(Error::ConnectionLoss { .. })), "{lost:?}");
+        assert!(matches!(lost, Err(Error::OutcomeUnknown { .. })), "{lost:?}");
         assert_eq!(drill.ask("lost-replies"), "ok 1");
         let client = drill.connect(0, Some(&session)).await.unwrap();
         assert!(client.exists("/app/me", false).await.unwrap().is_some());

@@ -33,6 +33,7 @@ mod times;
 pub mod tls;
 
 pub use progress::Progress;
+pub use text_file::tail;
 
 /// Returns the timeout for one connection attempt, so that a hanging server does not use up the overall `time_limit`.
 fn attempt_timeout(time_limit: std::time::Duration) -> std::time::Duration {

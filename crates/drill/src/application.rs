@@ -1,8 +1,8 @@
 //! The process of the application under test.
 
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::fs::OpenOptions;
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -14,9 +14,8 @@ use crate::error::{DrillError, Result};
 use crate::processes;
 
 const LOG_FILE: &str = "application.log";
-/// Limits of the output that is shown when the application exits or does not start.
+/// Lines of output that are shown when the application exits or does not start.
 const TAIL_LINES: usize = 15;
-const TAIL_BYTES: u64 = 4 << 10;
 /// Time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_POLL: Duration = Duration::from_millis(20);
@@ -93,13 +92,5 @@ impl Drop for Application {
 
 /// Returns the last lines of the application's output in `dir`.
 pub(crate) fn output_tail(dir: &Path) -> Vec<String> {
-    let read = || -> io::Result<Vec<u8>> {
-        let (mut file, mut bytes) = (File::open(dir.join(LOG_FILE))?, Vec::new());
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
-        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    let text = String::from_utf8_lossy(&read().unwrap_or_default()).into_owned();
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(TAIL_LINES)..].iter().map(|line| (*line).to_owned()).collect()
+    ostler_cli::tail(&dir.join(LOG_FILE), TAIL_LINES)
 }

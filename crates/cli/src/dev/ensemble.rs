@@ -35,8 +35,7 @@ impl Ensemble {
         let _reservations =
             ports.filter_map(|port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()).collect();
         let addresses = plan.members.iter().map(Member::client_address).collect();
-        let super_user =
-            std::fs::read_to_string(plan.super_file()).ok().map(|line| line.trim_end().to_owned());
+        let super_user = crate::auth_file::identity(Some(&plan.super_file())).ok().flatten();
         let supervisor = SignalEvents::new().and_then(|signals| Supervisor::new(plan, &args, true, signals));
         Ok(Ensemble { supervisor: supervisor.map_err(EnsembleError)?, addresses, super_user, _reservations })
     }

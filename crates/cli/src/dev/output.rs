@@ -119,9 +119,7 @@ impl Output {
 /// Prints the tail of the log of a server that failed to start.
 pub(super) fn print_log_tail(id: u8, log: &Path) {
     // If the log is unreadable, the error message still gives its path.
-    let text = std::fs::read(log).unwrap_or_default();
-    let lines: Vec<&[u8]> = text.split_inclusive(|&byte| byte == b'\n').collect();
-    lines[lines.len().saturating_sub(TAIL_LINES)..].iter().for_each(|line| server_line(id, line));
+    crate::tail(log, TAIL_LINES).into_iter().for_each(|line| server_line(id, (line + "\n").as_bytes()));
 }
 
 /// Prints one server log line to standard error.

@@ -1,13 +1,11 @@
 //! The servers and the relay in front of them, with the failures that involve both.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use ostler_cli::dev::{Ensemble, Setting};
 use ostler_connection::{Client, ConnectError, ConnectOptions, Session};
 use ostler_types::SessionId;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
 use crate::args::DrillArgs;
@@ -31,18 +29,11 @@ pub(crate) struct Testbed {
     pub(crate) guard: Guard,
     application_group: Option<u32>,
     is_down: bool,
-    /// The number of the signal that has arrived, or 0.
-    signal: Arc<AtomicUsize>,
 }
 
 impl Testbed {
     /// Starts the servers. The user's settings take precedence over `defaults`.
     pub(crate) fn start(args: &DrillArgs, defaults: &[(&str, String)]) -> Result<Testbed> {
-        let signal = Arc::new(AtomicUsize::new(0));
-        for number in [SIGINT, SIGTERM, SIGHUP] {
-            signal_hook::flag::register_usize(number, signal.clone(), number as usize)
-                .map_err(DrillError::System)?;
-        }
         let guard = Guard::start(args.keep)?;
         let mut settings = args.settings.clone();
         for (key, value) in defaults.iter().chain(&[("admin.enableServer", "false".to_owned())]) {
@@ -54,18 +45,14 @@ impl Testbed {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(DrillError::System)?;
         let relay = Relay::new(ensemble.addresses(), args.port, Observer::new(args.ignore.clone()))?;
-        let mut testbed =
-            Testbed { relay, runtime, ensemble, guard, application_group: None, is_down: true, signal };
+        let mut testbed = Testbed { relay, runtime, ensemble, guard, application_group: None, is_down: true };
         testbed.end_outage()?;
         Ok(testbed)
     }
 
     /// Fails if a signal has arrived since the last call.
     pub(crate) fn check_signals(&self) -> Result<()> {
-        match self.signal.swap(0, Ordering::Relaxed) {
-            0 => Ok(()),
-            number => Err(DrillError::Interrupted(number as u8)),
-        }
+        self.ensemble.take_signal().map_or(Ok(()), |number| Err(DrillError::Interrupted(number)))
     }
 
     /// Names the process group of the application, which the guard kills if the drill dies.
@@ -101,7 +88,7 @@ impl Testbed {
     /// Starts all servers, and admits clients once they serve.
     pub(crate) fn end_outage(&mut self) -> Result<()> {
         if !self.ensemble.start()? {
-            return self.check_signals().and(Err(DrillError::Interrupted(SIGINT as u8)));
+            return self.check_signals().and(Err(DrillError::Interrupted(Signal::INT.as_raw() as u8)));
         }
         self.is_down = false;
         self.update_guard();

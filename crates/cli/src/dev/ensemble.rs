@@ -45,6 +45,11 @@ impl Ensemble {
         self.supervisor.start_all().map_err(EnsembleError)
     }
 
+    /// The number of the latest signal, if one has arrived since the last call.
+    pub fn take_signal(&self) -> Option<u8> {
+        self.supervisor.take_signal()
+    }
+
     /// Kills all servers. Their data is kept for the next start.
     pub fn kill(&mut self) {
         self.supervisor.kill_all();

@@ -1,6 +1,8 @@
 //! Starts, monitors, restarts and stops the servers.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -39,26 +41,31 @@ pub(super) struct Supervisor {
     slots: Vec<Slot>,
     events: Receiver<Event>,
     sender: Sender<Event>,
+    last_signal: Arc<AtomicI32>,
 }
 
 /// The supervisor's event channel, with signal delivery already installed.
 pub(super) struct SignalEvents {
     sender: Sender<Event>,
     events: Receiver<Event>,
+    /// The number of the latest signal, or 0.
+    last_signal: Arc<AtomicI32>,
 }
 
 impl SignalEvents {
     pub(super) fn new() -> Result<SignalEvents> {
         let (sender, events) = channel();
         let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).map_err(DevError::Signals)?;
-        let on_signal = sender.clone();
+        let last_signal = Arc::new(AtomicI32::new(0));
+        let (on_signal, latest) = (sender.clone(), last_signal.clone());
         std::thread::spawn(move || {
-            signals.forever().for_each(|_| {
+            signals.forever().for_each(|number| {
+                latest.store(number, Ordering::Relaxed);
                 // The receiver is only dropped at exit.
                 let _ = on_signal.send(Event::Signal);
             });
         });
-        Ok(SignalEvents { sender, events })
+        Ok(SignalEvents { sender, events, last_signal })
     }
 }
 
@@ -81,7 +88,7 @@ impl Supervisor {
     ) -> Result<Supervisor> {
         // Servers run the same binary.
         let program = std::env::current_exe().map_err(DevError::Start)?;
-        let SignalEvents { sender, events } = signals;
+        let SignalEvents { sender, events, last_signal } = signals;
         Ok(Supervisor {
             slots: plan.members.iter().map(|_| Slot::default()).collect(),
             access: plan.access()?,
@@ -94,6 +101,7 @@ impl Supervisor {
             logs: args.logs,
             events,
             sender,
+            last_signal,
         })
     }
 
@@ -114,6 +122,10 @@ impl Supervisor {
     /// The process ids of the running servers, in the order of the members.
     pub(super) fn pids(&self) -> Vec<u32> {
         self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect()
+    }
+
+    pub(super) fn take_signal(&self) -> Option<u8> {
+        u8::try_from(self.last_signal.swap(0, Ordering::Relaxed)).ok().filter(|&number| number != 0)
     }
 
     pub(super) fn kill_all(&mut self) {

@@ -39,7 +39,7 @@ pub(crate) struct Step {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
-    /// What the application held before the first failure.
+    /// The sessions, ephemerals and watches before the first failure.
     pub(crate) application: Counts,
     pub(crate) steps: Vec<Step>,
     pub(crate) findings: Vec<Finding>,

@@ -24,7 +24,7 @@ pub(crate) struct WriteKind {
 /// An applied write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Write {
-    operation: Operation,
+    pub(crate) kind: WriteKind,
     pub(crate) path: String,
     is_ephemeral: bool,
 }
@@ -40,17 +40,15 @@ impl Write {
             Effect::Updated(_) => (Operation::Update, false),
             _ => return None,
         };
-        Some(Write { operation, path: effect.path()?.to_owned(), is_ephemeral })
-    }
-
-    pub(crate) fn kind(&self) -> WriteKind {
-        WriteKind { operation: self.operation, parent_pattern: pattern(parent(&self.path)) }
+        let path = effect.path()?;
+        let kind = WriteKind { operation, parent_pattern: pattern(parent(path)) };
+        Some(Write { kind, path: path.to_owned(), is_ephemeral })
     }
 }
 
 impl fmt::Display for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = match self.operation {
+        let name = match self.kind.operation {
             Operation::SequentialCreate | Operation::Create => "create",
             Operation::Delete => "delete",
             Operation::Update => "update",
@@ -72,9 +70,9 @@ impl Trap {
     pub(crate) fn catches(&self, write: &Write) -> bool {
         match self {
             Trap::Within(root) => is_within(&write.path, root),
-            Trap::Kind(kind) => write.kind() == *kind,
+            Trap::Kind(kind) => write.kind == *kind,
             Trap::EphemeralBelow(parent_pattern) => {
-                write.is_ephemeral && write.kind().parent_pattern == *parent_pattern
+                write.is_ephemeral && write.kind.parent_pattern == *parent_pattern
             }
         }
     }

@@ -22,12 +22,12 @@ pub(super) struct Writes {
 
 impl Writes {
     pub(super) fn record_acknowledged(&mut self, write: &Write, now: Instant) {
-        let kind = write.kind();
-        self.interrupted.take_if(|interrupted| interrupted.kind() == kind);
-        if self.occasions.len() == MAX_KINDS && !self.occasions.contains_key(&kind) {
+        let kind = &write.kind;
+        self.interrupted.take_if(|interrupted| interrupted.kind == *kind);
+        if self.occasions.len() == MAX_KINDS && !self.occasions.contains_key(kind) {
             self.occasions.clear();
         }
-        let times = self.occasions.entry(kind).or_default();
+        let times = self.occasions.entry(kind.clone()).or_default();
         if times.back().is_none_or(|last| now - *last >= OCCASION) {
             times.push_back(now);
         }
@@ -38,7 +38,7 @@ impl Writes {
 
     /// Expects another write like `write` if its kind has been regular within `period`.
     pub(super) fn record_interrupted(&mut self, write: &Write, period: Duration, now: Instant) {
-        let times = self.occasions.get(&write.kind());
+        let times = self.occasions.get(&write.kind);
         if times.is_some_and(|times| times.len() == REGULAR_OCCASIONS && now - times[0] <= period) {
             self.interrupted = Some(write.clone());
         }

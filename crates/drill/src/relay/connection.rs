@@ -325,6 +325,9 @@ impl Connection<'_> {
     }
 
     fn take_request(&self, xid: Xid) -> Option<(OpCode, Vec<u8>)> {
+        if [Xid::NOTIFICATION, Xid::PING].contains(&xid) {
+            return None;
+        }
         let mut outstanding = self.outstanding();
         let position = outstanding.iter().position(|(sent, ..)| *sent == xid)?;
         outstanding.remove(position).map(|(_, op, body)| (op, body))

@@ -16,6 +16,7 @@ mod four_letter;
 mod http;
 pub mod kubernetes;
 pub mod leader;
+mod log_tail;
 pub mod membership;
 mod page;
 mod progress;
@@ -32,8 +33,8 @@ mod text_file;
 mod times;
 pub mod tls;
 
+pub use log_tail::tail;
 pub use progress::Progress;
-pub use text_file::tail;
 
 /// Returns the timeout for one connection attempt, so that a hanging server does not use up the overall `time_limit`.
 fn attempt_timeout(time_limit: std::time::Duration) -> std::time::Duration {

@@ -14,8 +14,9 @@ use crate::error::{DrillError, Result};
 use crate::processes;
 
 const LOG_FILE: &str = "application.log";
-/// Lines of output that are shown when the application exits or does not start.
+/// Limits of the output that is shown when the application exits or does not start.
 const TAIL_LINES: usize = 15;
+const TAIL_BYTES: u64 = 4 << 10;
 /// Time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_POLL: Duration = Duration::from_millis(20);
@@ -92,5 +93,5 @@ impl Drop for Application {
 
 /// Returns the last lines of the application's output in `dir`.
 pub(crate) fn output_tail(dir: &Path) -> Vec<String> {
-    ostler_cli::tail(&dir.join(LOG_FILE), TAIL_LINES)
+    ostler_cli::tail(&dir.join(LOG_FILE), TAIL_LINES, TAIL_BYTES)
 }

@@ -119,7 +119,9 @@ impl Output {
 /// Prints the tail of the log of a server that failed to start.
 pub(super) fn print_log_tail(id: u8, log: &Path) {
     // If the log is unreadable, the error message still gives its path.
-    crate::tail(log, TAIL_LINES).into_iter().for_each(|line| server_line(id, (line + "\n").as_bytes()));
+    for line in crate::tail(log, TAIL_LINES, u64::MAX) {
+        server_line(id, (line + "\n").as_bytes());
+    }
 }
 
 /// Prints one server log line to standard error.

@@ -1,11 +1,11 @@
 //! The servers and the relay in front of them, with the failures that involve both.
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use ostler_cli::dev::{Ensemble, Setting};
 use ostler_connection::{Client, ConnectError, ConnectOptions, Session};
 use ostler_types::SessionId;
-use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
 use crate::args::DrillArgs;
@@ -87,8 +87,8 @@ impl Testbed {
 
     /// Starts all servers, and admits clients once they serve.
     pub(crate) fn end_outage(&mut self) -> Result<()> {
-        if !self.ensemble.start()? {
-            return self.check_signals().and(Err(DrillError::Interrupted(Signal::INT.as_raw() as u8)));
+        if let ControlFlow::Break(signal) = self.ensemble.start()? {
+            return Err(DrillError::Interrupted(signal));
         }
         self.is_down = false;
         self.update_guard();

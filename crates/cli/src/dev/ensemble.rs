@@ -1,6 +1,7 @@
 //! The servers of `ostler dev` as a library, for a command that stands between them and their clients.
 
 use std::net::{Ipv4Addr, UdpSocket};
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::DevError;
@@ -40,8 +41,8 @@ impl Ensemble {
         Ok(Ensemble { supervisor: supervisor.map_err(EnsembleError)?, addresses, super_user, _reservations })
     }
 
-    /// Starts all servers and waits until they serve. Returns `false` if a signal arrives first.
-    pub fn start(&mut self) -> Result<bool, EnsembleError> {
+    /// Starts all servers and waits until they serve. Breaks with the number of a signal that arrives first.
+    pub fn start(&mut self) -> Result<ControlFlow<u8>, EnsembleError> {
         self.supervisor.start_all().map_err(EnsembleError)
     }
 

@@ -26,8 +26,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Supervisor events. `run` distinguishes successive processes of the same server.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// The supervisor received a signal.
-    Signal,
+    /// The supervisor received the signal with this number.
+    Signal(u8),
     /// A server process exited. It remains a zombie until reaped.
     Exited { id: u8, run: u32 },
     /// A server is ready for clients.

@@ -1,8 +1,9 @@
 //! Starts, monitors, restarts and stops the servers.
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,7 @@ pub(super) struct Supervisor {
     slots: Vec<Slot>,
     events: Receiver<Event>,
     sender: Sender<Event>,
-    last_signal: Arc<AtomicI32>,
+    last_signal: Arc<AtomicU8>,
 }
 
 /// The supervisor's event channel, with signal delivery already installed.
@@ -49,20 +50,20 @@ pub(super) struct SignalEvents {
     sender: Sender<Event>,
     events: Receiver<Event>,
     /// The number of the latest signal, or 0.
-    last_signal: Arc<AtomicI32>,
+    last_signal: Arc<AtomicU8>,
 }
 
 impl SignalEvents {
     pub(super) fn new() -> Result<SignalEvents> {
         let (sender, events) = channel();
         let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).map_err(DevError::Signals)?;
-        let last_signal = Arc::new(AtomicI32::new(0));
+        let last_signal = Arc::new(AtomicU8::new(0));
         let (on_signal, latest) = (sender.clone(), last_signal.clone());
         std::thread::spawn(move || {
-            signals.forever().for_each(|number| {
+            signals.forever().filter_map(|number| u8::try_from(number).ok()).for_each(|number| {
                 latest.store(number, Ordering::Relaxed);
                 // The receiver is only dropped at exit.
-                let _ = on_signal.send(Event::Signal);
+                let _ = on_signal.send(Event::Signal(number));
             });
         });
         Ok(SignalEvents { sender, events, last_signal })
@@ -107,7 +108,7 @@ impl Supervisor {
 
     /// Runs until a signal or a failure. All servers are stopped on return.
     pub(super) fn run(mut self) -> Result<()> {
-        if self.start_all()? {
+        if self.start_all()?.is_continue() {
             let proxy = self
                 .proxy_port
                 .map(|port| ProxyProcess::start(&self.program, &self.plan, port))
@@ -125,7 +126,7 @@ impl Supervisor {
     }
 
     pub(super) fn take_signal(&self) -> Option<u8> {
-        u8::try_from(self.last_signal.swap(0, Ordering::Relaxed)).ok().filter(|&number| number != 0)
+        Some(self.last_signal.swap(0, Ordering::Relaxed)).filter(|&number| number != 0)
     }
 
     pub(super) fn kill_all(&mut self) {
@@ -151,9 +152,9 @@ impl Supervisor {
         Ok(pid)
     }
 
-    /// Starts all servers and waits until they are ready. Returns `false` if a signal arrives first, and an error if a
-    /// server exits.
-    pub(super) fn start_all(&mut self) -> Result<bool> {
+    /// Starts all servers and waits until they are ready. Breaks with the number of a signal that arrives first, and
+    /// fails if a server exits.
+    pub(super) fn start_all(&mut self) -> Result<ControlFlow<u8>> {
         for index in 0..self.slots.len() {
             self.start(index)?;
         }
@@ -168,7 +169,11 @@ impl Supervisor {
                         eprintln!("still waiting for server {}; see {}", member.id, log.display());
                     }
                 }
-                Some(Event::Signal) => return Ok(false),
+                Some(Event::Signal(number)) => {
+                    // This reports the signal, so `take_signal` must not.
+                    self.take_signal();
+                    return Ok(ControlFlow::Break(number));
+                }
                 Some(Event::Serving { id, run }) => {
                     if let Some(index) = self.index(id, run) {
                         self.slots[index].serves = true;
@@ -186,7 +191,7 @@ impl Supervisor {
                 }
             }
         }
-        Ok(true)
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Monitors and restarts servers until a signal arrives.
@@ -203,7 +208,7 @@ impl Supervisor {
                         }
                     }
                 }
-                Some(Event::Signal) => return Ok(()),
+                Some(Event::Signal(_)) => return Ok(()),
                 Some(Event::Serving { id, run }) => {
                     let Some(index) = self.index(id, run) else { continue };
                     self.slots[index].serves = true;
@@ -249,7 +254,7 @@ impl Supervisor {
                     }
                 }
                 Some(Event::Serving { .. }) => {}
-                Some(Event::Signal) | None => {
+                Some(Event::Signal(_)) | None => {
                     let late =
                         self.plan.members.iter().zip(&self.slots).filter(|(_, slot)| slot.server.is_some());
                     for (member, _) in late {

@@ -324,13 +324,11 @@ impl Connection<'_> {
         Ok((end, delivery))
     }
 
+    /// The requests that are answered out of order are never recorded, so a reply can only belong to the oldest one.
     fn take_request(&self, xid: Xid) -> Option<(OpCode, Vec<u8>)> {
-        if [Xid::NOTIFICATION, Xid::PING].contains(&xid) {
-            return None;
-        }
         let mut outstanding = self.outstanding();
-        let position = outstanding.iter().position(|(sent, ..)| *sent == xid)?;
-        outstanding.remove(position).map(|(_, op, body)| (op, body))
+        outstanding.front().filter(|(sent, ..)| *sent == xid)?;
+        outstanding.pop_front().map(|(_, op, body)| (op, body))
     }
 
     fn outstanding(&self) -> MutexGuard<'_, VecDeque<(Xid, OpCode, Vec<u8>)>> {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
+use ostler_cli::tcp_table::{self, TcpState};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::verdict::{Generator, Machine};
@@ -65,9 +66,8 @@ pub(super) fn listening(servers: &str) -> Vec<u32> {
 
 fn listener(server: &str) -> Option<u32> {
     let address = server.to_socket_addrs().ok()?.next().filter(|address| address.ip().is_loopback())?;
-    let tables =
-        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
-    let inode = tables.iter().flat_map(|table| table.lines()).find_map(|line| listens(line, address))?;
+    let inode =
+        tcp_table::sockets(TcpState::Listen).iter().find(|socket| accepts(socket.local, address))?.inode;
     let link = format!("socket:[{inode}]");
     let holds_it = |pid: &u32| {
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
@@ -85,23 +85,9 @@ fn listener(server: &str) -> Option<u32> {
     pids.find(holds_it)
 }
 
-/// The inode of the socket in a line of `/proc/net/tcp` or `tcp6`, if it listens at that address.
-fn listens(line: &str, address: SocketAddr) -> Option<u64> {
-    let mut fields = line.split_ascii_whitespace();
-    let (ip, port) = fields.nth(1)?.split_once(':')?;
-    // TCP_LISTEN.
-    let is_listening = fields.nth(1)? == "0A";
-    let inode = fields.nth(5)?.parse().ok()?;
-    let port = u16::from_str_radix(port, 16).ok()?;
-    // Words of 32 bits in the machine's order.
-    let words = ip.as_bytes().chunks(8).map(|word| u32::from_str_radix(str::from_utf8(word).ok()?, 16).ok());
-    let bytes: Vec<u8> =
-        words.collect::<Option<Vec<u32>>>()?.into_iter().flat_map(u32::to_ne_bytes).collect();
-    let ip = match bytes.len() {
-        4 => IpAddr::from(Ipv4Addr::from(<[u8; 4]>::try_from(bytes).ok()?)),
-        _ => IpAddr::from(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?)).to_canonical(),
-    };
-    (is_listening && port == address.port() && (ip == address.ip() || ip.is_unspecified())).then_some(inode)
+/// Whether a listener that is bound to `local` accepts connections to `address`.
+fn accepts(local: SocketAddr, address: SocketAddr) -> bool {
+    local.port() == address.port() && (local.ip() == address.ip() || local.ip().is_unspecified())
 }
 
 /// Returns the machine's total busy CPU time in microseconds and its number of cores.
@@ -240,38 +226,17 @@ mod tests {
     }
 
     #[test]
-    fn listeners_match_by_address_port_and_state() {
-        let address: SocketAddr = "127.0.0.1:2181".parse().unwrap();
-        let line = |ip: &str, state| {
-            format!("  0: {ip}:0885 00000000:0000 {state} 00000000:00000000 00:00000000 00000000 0 0 4711 1")
-        };
-        let ip = format!("{:08X}", u32::from_ne_bytes([127, 0, 0, 1]));
-        for (ip, state, expected) in [
-            (ip.as_str(), "0A", Some(4711)),
-            ("00000000", "0A", Some(4711)),
-            (&"0".repeat(32), "0A", Some(4711)),
-            (
-                &format!("{}{:08X}{ip}", "0".repeat(16), u32::from_ne_bytes([0, 0, 0xff, 0xff])),
-                "0A",
-                Some(4711),
-            ),
-            (&ip, "01", None),
-            ("01010101", "0A", None),
-            ("xx", "0A", None),
-        ] {
-            assert_eq!(listens(&line(ip, state), address), expected, "{ip} {state}");
-        }
-        assert_eq!(listens(&line(&ip, "0A"), "127.0.0.1:2182".parse().unwrap()), None);
-        let head = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
-        assert_eq!(listens(head, address), None);
+    fn listeners_match_by_address_and_port() {
+        let locals = ["127.0.0.1:2181", "0.0.0.0:2181", "[::]:2181", "1.1.1.1:2181", "127.0.0.1:2182"];
+        let accepted = locals.map(|local| accepts(local.parse().unwrap(), "127.0.0.1:2181".parse().unwrap()));
+        assert_eq!(accepted, [true, true, true, false, false]);
     }
 
     #[test]
     fn this_process_is_not_its_own_server() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let table = fs::read_to_string("/proc/net/tcp").unwrap();
-        assert!(table.lines().any(|line| listens(line, address).is_some()), "{table}");
+        assert!(tcp_table::sockets(TcpState::Listen).iter().any(|socket| socket.local == address));
         assert_eq!(listening(&address.to_string()), [0u32; 0]);
     }
 }

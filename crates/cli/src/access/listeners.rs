@@ -5,6 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
+use crate::tcp_table::{self, TcpState};
+
 /// A listening TCP socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TcpListener {
@@ -12,35 +14,20 @@ pub(super) struct TcpListener {
     pub(super) uid: u32,
 }
 
-fn lines(table: &str) -> impl Iterator<Item = String> + use<> {
-    let file = File::open(format!("/proc/net/{table}")).map(BufReader::new);
-    let lines = file.into_iter().flat_map(|file| file.split(b'\n').map_while(Result::ok));
-    lines.filter_map(|line| String::from_utf8(line).ok())
-}
-
 /// Returns the paths of the listening Unix sockets.
 pub(super) fn unix() -> impl Iterator<Item = PathBuf> {
-    lines("unix").filter_map(|line| {
+    let file = File::open("/proc/net/unix").map(BufReader::new);
+    let lines = file.into_iter().flat_map(|file| file.split(b'\n').map_while(Result::ok));
+    lines.filter_map(|line| {
+        let line = String::from_utf8(line).ok()?;
         let (fields, path) = line.split_at(line.find(" /")?);
         (fields.split_whitespace().nth(3)? == "00010000").then(|| path[1..].into())
     })
 }
 
 pub(super) fn tcp() -> Vec<TcpListener> {
-    lines("tcp").chain(lines("tcp6")).filter_map(|line| parse_tcp(&line)).collect()
-}
-
-fn parse_tcp(line: &str) -> Option<TcpListener> {
-    let mut fields = line.split_whitespace();
-    let (host, port) = fields.nth(1)?.split_once(':')?;
-    fields.nth(1).filter(|state| *state == "0A")?;
-    // The address is printed as 32-bit words in the machine's byte order.
-    let word = |at: usize| Some(u32::from_str_radix(host.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    let bytes = (0..host.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
-    let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
-    let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from)).ok()?;
-    let address = SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?);
-    Some(TcpListener { address, uid: fields.nth(3)?.parse().ok()? })
+    let sockets = tcp_table::sockets(TcpState::Listen).into_iter();
+    sockets.map(|socket| TcpListener { address: socket.local, uid: socket.uid }).collect()
 }
 
 /// Returns the listener that would accept a connection to `target`.
@@ -84,21 +71,9 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_endian = "little")]
     fn the_most_specific_listener_accepts() {
-        let line = |address: &str, state: &str, uid: u32| {
-            format!(
-                "   0: {address}:0885 00000000:0000 {state} 00000000:00000000 00:00000000 00000000 {uid} 0 1335"
-            )
-        };
-        let lines = [
-            line("00000000000000000000000000000000", "0A", 1),
-            line("00000000", "0A", 2),
-            line("0200007F", "0A", 3),
-            line("0100007F", "01", 4),
-            "  sl  local_address rem_address   st".to_owned(),
-        ];
-        let listeners: Vec<_> = lines.iter().filter_map(|line| parse_tcp(line)).collect();
+        let listeners = [("[::]:2181", 1), ("0.0.0.0:2181", 2), ("127.0.0.2:2181", 3)]
+            .map(|(address, uid)| TcpListener { address: address.parse().unwrap(), uid });
         let uid = |target: &str| accepting(&listeners, target.parse().unwrap()).map(|listener| listener.uid);
         let targets = ["[::1]:2181", "127.0.0.1:2181", "127.0.0.2:2181", "127.0.0.1:2182"];
         assert_eq!(targets.map(uid), [Some(1), Some(2), Some(3), None]);

@@ -1,13 +1,9 @@
 //! The TCP sockets of this network namespace, which ZooKeeper shares.
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
+use ostler_cli::tcp_table::{self, TcpSocket, TcpState};
 use ostler_config::ListenAddress;
-
-/// States in the kernel's tables.
-const ESTABLISHED: &str = "01";
-const LISTEN: &str = "0A";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct PortUsers {
@@ -18,8 +14,6 @@ pub struct PortUsers {
 
 /// Returns the sockets at local addresses. There are none on a system without `/proc`.
 pub fn at(addresses: &[ListenAddress]) -> PortUsers {
-    let tables =
-        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
     let resolve = |ListenAddress { host, port }: &ListenAddress| {
         (host.as_deref().unwrap_or("0.0.0.0"), *port).to_socket_addrs().into_iter().flatten()
     };
@@ -28,31 +22,12 @@ pub fn at(addresses: &[ListenAddress]) -> PortUsers {
         one.port() == other.port()
             && (one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified())
     };
-    let mut users = PortUsers::default();
-    for (local, remote, state) in tables.iter().flat_map(|table| table.lines()).filter_map(row) {
-        if wanted.iter().any(|address| overlaps(address, local)) {
-            users.has_listener |= state == LISTEN;
-            users.connected.extend((state == ESTABLISHED).then_some(remote.ip()));
-        }
+    let is_wanted = |socket: &TcpSocket| wanted.iter().any(|address| overlaps(address, socket.local));
+    let found = |state| tcp_table::sockets(state).into_iter().filter(is_wanted);
+    PortUsers {
+        has_listener: found(TcpState::Listen).next().is_some(),
+        connected: found(TcpState::Established).map(|socket| socket.remote.ip()).collect(),
     }
-    users
-}
-
-fn row(line: &str) -> Option<(SocketAddr, SocketAddr, &str)> {
-    let mut columns = line.split_whitespace().skip(1);
-    Some((address(columns.next()?)?, address(columns.next()?)?, columns.next()?))
-}
-
-/// The kernel prints an address as 32-bit words in the byte order of the machine.
-fn address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for at in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
-    let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from)).ok()?;
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }
 
 #[cfg(all(test, target_os = "linux"))]

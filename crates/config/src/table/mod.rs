@@ -206,7 +206,7 @@ fn nearest(key: &str) -> (&'static str, usize) {
     for (lower, name) in NAMES.iter() {
         // Names are ASCII, so the length difference is a lower bound on the distance.
         if lower.len().abs_diff(length) < least {
-            let distance = strsim::damerau_levenshtein(&key, lower);
+            let distance = strsim::osa_distance(&key, lower);
             if distance < least {
                 (nearest, least) = (name, distance);
             }
@@ -260,7 +260,7 @@ mod tests {
             NAMES.iter().flat_map(|(_, name)| [name[1..].to_owned(), format!("{name}xy"), name.repeat(2)]);
         for typo in typos.chain(["", "é", "zzzzzzzz"].map(str::to_owned)) {
             let start: String = typo.to_lowercase().chars().take(80).collect();
-            let distance = |name: &str| strsim::damerau_levenshtein(&start, &name.to_lowercase());
+            let distance = |name: &str| strsim::osa_distance(&start, &name.to_lowercase());
             let least = NAMES.iter().map(|(lower, _)| distance(lower)).min();
             let (nearest, found) = nearest(&typo);
             assert_eq!((Some(distance(nearest)), Some(found)), (least, least), "{typo}");

@@ -56,7 +56,7 @@ pub use plant::{BUGS, Bug, IS_PATCHED, NOT_PATCHED, Plant, Planted, Plants, RARE
 pub use promises::Promise;
 pub use random::Random;
 pub use search::Search;
-pub use shrink::shrink;
+pub use shrink::{FEW_LINES, kind_of, shrink};
 pub use trace::Trace;
 use world::World;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{Failure, Options, Outcome, run};
 
 /// Trace length at which shrinking stops.
-const FEW_LINES: u64 = 100;
+pub const FEW_LINES: u64 = 100;
 /// Virtual milliseconds that suffice for a few faults and their consequences.
 const SHORT_MS: u64 = 12_000;
 /// A snapCount small enough to cause an early snapshot.
@@ -161,7 +161,7 @@ fn single_faults(options: &Options, outcome: &Outcome) -> Vec<Options> {
 }
 
 /// Returns a failure message without its numbers.
-fn kind_of(why: &str) -> String {
+pub fn kind_of(why: &str) -> String {
     why.split(|c: char| !c.is_ascii_alphabetic())
         .filter(|word| word.len() > 2)
         .take(8)
@@ -172,7 +172,6 @@ fn kind_of(why: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Plant, Scenario};
 
     #[test]
     fn failures_differ_in_more_than_numbers() {
@@ -181,18 +180,5 @@ mod tests {
             kind_of("client 5 receives zxid 0x7 after 0x9")
         );
         assert_ne!(kind_of("servers 1 and 2 both lead"), kind_of("server 1 has stopped"));
-    }
-
-    #[test]
-    fn a_failure_of_a_long_run_becomes_one_that_can_be_read() {
-        let options = Options { plant: Some(Plant::LostEvent), ..Options::of(Scenario::Chaos, 3) };
-        let failure = run(options, false).unwrap_err();
-        let smaller = shrink((*failure).clone(), 60);
-        assert_eq!(kind_of(&smaller.why), kind_of(&failure.why));
-        assert!(
-            smaller.outcome.lines <= failure.outcome.lines.min(FEW_LINES),
-            "{} events",
-            smaller.outcome.lines
-        );
     }
 }

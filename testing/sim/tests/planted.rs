@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use ostler_sim::{BUGS, Bug, Options, Plant, Promise, RARE, Scenario, Search, run};
+use ostler_sim::{
+    BUGS, Bug, FEW_LINES, Options, Plant, Promise, RARE, Scenario, Search, kind_of, run, shrink,
+};
 
 /// Number of seeds to try per bug, starting at the recorded one.
 const SEEDS: u64 = 200;
@@ -68,6 +70,20 @@ fn frames_that_arrive_twice_do_no_harm() {
             panic!("{}", failure.why);
         }
     }
+}
+
+/// As a unit test, this would compile the whole simulator a second time.
+#[test]
+fn a_failure_of_a_long_run_becomes_one_that_can_be_read() {
+    let options = Options { plant: Some(Plant::LostEvent), ..Options::of(Scenario::Chaos, 3) };
+    let failure = run(options, false).unwrap_err();
+    let smaller = shrink((*failure).clone(), 60);
+    assert_eq!(kind_of(&smaller.why), kind_of(&failure.why));
+    assert!(
+        smaller.outcome.lines <= failure.outcome.lines.min(FEW_LINES),
+        "{} events",
+        smaller.outcome.lines
+    );
 }
 
 #[test]

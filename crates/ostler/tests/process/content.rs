@@ -158,35 +158,26 @@ fn memory_stays_bounded_under_hostile_input() {
         client.create("/big", &vec![b'x'; 1_000_000], &open_acl(), CreateMode::Persistent).await.unwrap();
     });
     let before = server.resident_bytes();
+    let repeated = |request: Request<'_>, count| {
+        let mut bytes = vec![];
+        (0..count).for_each(|xid| request.encode(ostler_types::Xid(xid), &mut bytes));
+        bytes
+    };
+    let junk = [
+        // A length prefix of 2 GB.
+        [&i32::MAX.to_be_bytes()[..], &[0; 1 << 16]].concat(),
+        // Reads whose replies the client never consumes.
+        repeated(Request::GetData { path: "/big".into(), watch: false }, 200),
+        // Large writes queued behind a read.
+        repeated(Request::SetData { path: "/big".into(), data: Some(&[b'y'; 900_000]), version: 99 }, 40),
+    ];
     let mut held = vec![];
-    for i in 0..60 {
+    for junk in junk.iter().cycle().take(60) {
         let mut stream = std::net::TcpStream::connect(server.address).unwrap();
         stream.set_write_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
         // Each write may fail because the server has closed the connection or stopped reading.
         let _ = stream.write_all(&hello);
-        let junk = match i % 3 {
-            // A length prefix of 2 GB.
-            0 => [&i32::MAX.to_be_bytes()[..], &[0; 1 << 16]].concat(),
-            // Reads whose replies the client never consumes.
-            1 => (0..200)
-                .flat_map(|xid| {
-                    let mut bytes = vec![];
-                    Request::GetData { path: "/big".into(), watch: false }
-                        .encode(ostler_types::Xid(xid), &mut bytes);
-                    bytes
-                })
-                .collect(),
-            // Large writes queued behind a read.
-            _ => (0..40)
-                .flat_map(|xid| {
-                    let mut bytes = vec![];
-                    Request::SetData { path: "/big".into(), data: Some(&[b'y'; 900_000]), version: 99 }
-                        .encode(ostler_types::Xid(xid), &mut bytes);
-                    bytes
-                })
-                .collect(),
-        };
-        let _ = stream.write_all(&junk);
+        let _ = stream.write_all(junk);
         held.push(stream);
     }
     let during = server.resident_bytes();

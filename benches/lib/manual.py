@@ -14,9 +14,6 @@ from workloads import RATE, Workload
 THREE, ONE, ETCD = "manual-three", "manual-one", "manual-etcd"
 DELAYS_MS = (0, 2)
 SECONDS = 3
-WARM_UP_S_PER_JVM = 25
-# A garbage collection or a snapshot can take much of one short repetition.
-JVM_REPETITIONS = 2
 
 # Workloads of `workloads.on_slow_disks`, and their labels. Large values come last, because they leave the servers with work to do.
 LOADS = {

@@ -12,17 +12,25 @@ import threading
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import client_programs
 import floods
 import toolchain
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 WORK = toolchain.WORK / "fairness"
 SOURCE = Path(__file__).resolve().parent.parent / "fairness.d" / "replay.c"
 # For a reply during set-up, and for a generator's sessions.
 LIMIT_S = 60
 NUMBERS = itertools.count()
+THROTTLED = floods.encode(-127)
+
+
+class ThrottledError(toolchain.SetupError):  # type: ignore[misc]
+    """The server refused a request for lack of memory or disk space."""
 
 
 def _generator() -> Path:
@@ -32,13 +40,13 @@ def _generator() -> Path:
     return Path(toolchain.once(WORK / "generator", SOURCE.read_text(), build)) / "replay"
 
 
-def call(port: int, requests: list[floods.Request]) -> list[float]:
+def call(port: int, requests: Iterable[floods.Request]) -> list[float]:
     """Sends requests one at a time in a new session. Returns the milliseconds that the handshake and each of them took."""
     handshake = floods.encode(floods.encode(0, 0, 0, 30_000, 0, 0, bytes(16)) + b"\0")
     times = []
     with socket.create_connection(("127.0.0.1", port), LIMIT_S) as connection, connection.makefile("rb") as replies:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        for request in [None, *requests, (floods.CLOSE, b"")]:
+        for request in itertools.chain([None], requests, [(floods.CLOSE, b"")]):
             frame = floods.frames([request]) if request else handshake
             begun = time.perf_counter()
             connection.sendall(frame)
@@ -47,7 +55,8 @@ def call(port: int, requests: list[floods.Request]) -> list[float]:
             if not reply:
                 raise toolchain.SetupError("the server closed the connection during set-up")
             if request and (any(reply[12:16]) or (request[0] == floods.MULTI and reply[16:20] == floods.encode(-1))):
-                raise toolchain.SetupError(f"operation {request[0]} failed during set-up; its reply starts with {reply[:32].hex()}")
+                error = ThrottledError if THROTTLED in (reply[12:16], reply[21:25]) else toolchain.SetupError
+                raise error(f"operation {request[0]} failed during set-up; its reply starts with {reply[:32].hex()}")
     return times[:-1]
 
 

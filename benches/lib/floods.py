@@ -28,9 +28,9 @@ def frames(requests: list[Request]) -> bytes:
     return b"".join(encode(encode(xid, code) + body) for xid, (code, body) in enumerate(requests, 1))
 
 
-def create(path: str, flags: int = 0) -> Request:
-    """Creates an empty znode that is open to all."""
-    return CREATE, encode(path, b"", 1, 31, "world", "anyone", flags)
+def create(path: str, flags: int = 0, size: int = 0) -> Request:
+    """Creates a znode with incompressible data that is open to all."""
+    return CREATE, encode(path, os.urandom(size), 1, 31, "world", "anyone", flags)
 
 
 def write(path: str, size: int = 100) -> Request:
@@ -48,17 +48,19 @@ def watch(path: str) -> Request:
     return ADD_WATCH, encode(path, 0)
 
 
-def _delete(path: str) -> Request:
+def delete(path: str) -> Request:
+    """Deletes a znode of any version."""
     return DELETE, encode(path, -1)
 
 
-def _multi(operations: list[Request]) -> Request:
+def multi(operations: list[Request]) -> Request:
+    """Applies all operations or none."""
     return MULTI, b"".join(struct.pack(">i?i", code, code == -1, -1) + body for code, body in [*operations, (-1, b"")])
 
 
 def children(operation: Callable[[str], Request], parent: str, count: int) -> list[Request]:
     """Multis that apply an operation to `count` children."""
-    return [_multi([operation(f"{parent}/child-{n}") for n in range(first, first + BATCH)]) for first in range(0, count, BATCH)]
+    return [multi([operation(f"{parent}/child-{n}") for n in range(first, first + BATCH)]) for first in range(0, count, BATCH)]
 
 
 @dataclass(frozen=True)
@@ -75,13 +77,13 @@ def _small_writes(root: str, _kind: str) -> Script:
 
 
 def _multis(root: str, _kind: str) -> Script:
-    return Script([_multi([operation(f"{root}/{n}") for operation in (create, _delete) for n in range(7500)])])
+    return Script([multi([operation(f"{root}/{n}") for operation in (create, delete) for n in range(7500)])])
 
 
 def _recursive_deletes(root: str, kind: str) -> Script:
     top, count = f"{root}/t", 50_000
     # ZooKeeper lacks the operation. Its `deleteall` sends multis.
-    remove = [*children(_delete, top, count), _delete(top)] if kind == "zookeeper" else [(REMOVE_RECURSIVE, encode(top, count + 1))]
+    remove = [*children(delete, top, count), delete(top)] if kind == "zookeeper" else [(REMOVE_RECURSIVE, encode(top, count + 1))]
     return Script([create(top), *children(create, top, count), *remove])
 
 

@@ -29,5 +29,6 @@ def limited_to(limit_bytes: int) -> Iterator[list[str]]:
             stack.callback(group.rmdir)
             (group / file).write_text(str(limit_bytes))
         except OSError as error:
-            raise toolchain.SetupError(f"cannot create a cgroup with a memory limit, which usually needs root: {error}") from error
+            needs = "this needs root, and with cgroup v2 a shell in the root cgroup"
+            raise toolchain.SetupError(f"cannot create a cgroup with a memory limit: {error}; {needs}") from error
         yield ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', str(group)]

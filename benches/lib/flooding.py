@@ -29,7 +29,7 @@ NUMBERS = itertools.count()
 THROTTLED = floods.encode(-127)
 
 
-class ThrottledError(toolchain.SetupError):  # type: ignore[misc]
+class ThrottledError(toolchain.SetupError):
     """The server refused a request for lack of memory or disk space."""
 
 

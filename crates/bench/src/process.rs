@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::ToSocketAddrs as _;
 use std::time::{Duration, Instant};
 
 use ostler_cli::tcp_table::{self, TcpState};
@@ -66,8 +66,7 @@ pub(super) fn listening(servers: &str) -> Vec<u32> {
 
 fn listener(server: &str) -> Option<u32> {
     let address = server.to_socket_addrs().ok()?.next().filter(|address| address.ip().is_loopback())?;
-    let inode =
-        tcp_table::sockets(TcpState::Listen).iter().find(|socket| accepts(socket.local, address))?.inode;
+    let inode = tcp_table::accepting(&tcp_table::sockets(&[TcpState::Listen]), address)?.inode;
     let link = format!("socket:[{inode}]");
     let holds_it = |pid: &u32| {
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
@@ -83,11 +82,6 @@ fn listener(server: &str) -> Option<u32> {
     let pids = fs::read_dir("/proc").ok()?.flatten();
     let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.find(holds_it)
-}
-
-/// Whether a listener that is bound to `local` accepts connections to `address`.
-fn accepts(local: SocketAddr, address: SocketAddr) -> bool {
-    local.port() == address.port() && (local.ip() == address.ip() || local.ip().is_unspecified())
 }
 
 /// Returns the machine's total busy CPU time in microseconds and its number of cores.
@@ -226,17 +220,10 @@ mod tests {
     }
 
     #[test]
-    fn listeners_match_by_address_and_port() {
-        let locals = ["127.0.0.1:2181", "0.0.0.0:2181", "[::]:2181", "1.1.1.1:2181", "127.0.0.1:2182"];
-        let accepted = locals.map(|local| accepts(local.parse().unwrap(), "127.0.0.1:2181".parse().unwrap()));
-        assert_eq!(accepted, [true, true, true, false, false]);
-    }
-
-    #[test]
     fn this_process_is_not_its_own_server() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        assert!(tcp_table::sockets(TcpState::Listen).iter().any(|socket| socket.local == address));
+        assert!(tcp_table::sockets(&[TcpState::Listen]).iter().any(|socket| socket.local == address));
         assert_eq!(listening(&address.to_string()), [0u32; 0]);
     }
 }

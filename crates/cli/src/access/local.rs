@@ -19,9 +19,9 @@ use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout;
 
-use super::Access;
-use super::listeners::{self, TcpListener};
+use super::{Access, listeners};
 use crate::http::{self, ApiError};
+use crate::tcp_table::{self, TcpSocket, TcpState};
 
 /// The client address of commands that are given no server.
 const DEFAULT_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 2181);
@@ -122,8 +122,8 @@ impl LocalArgs {
             None => {}
         }
         let sockets: Vec<PathBuf> = listeners::unix().filter(|path| ports(path).is_some()).collect();
-        let tcp = if sockets.is_empty() { Vec::new() } else { listeners::tcp() };
-        if servers.is_empty() && listeners::accepting(&tcp, DEFAULT_SERVER.into()).is_none() {
+        let tcp = if sockets.is_empty() { Vec::new() } else { tcp_table::sockets(&[TcpState::Listen]) };
+        if servers.is_empty() && tcp_table::accepting(&tcp, DEFAULT_SERVER.into()).is_none() {
             return only_server(&sockets, &tcp).await;
         }
         let mut found = Found::Nothing;
@@ -134,7 +134,7 @@ impl LocalArgs {
             {
                 let targets = lookup_host((&*server.host, server.port)).await.into_iter().flatten();
                 let wanted: Vec<_> =
-                    targets.filter_map(|target| listeners::accepting(&tcp, target)).collect();
+                    targets.filter_map(|target| tcp_table::accepting(&tcp, target)).collect();
                 match open_if_owner(path, &wanted).await {
                     Found::Nothing => {}
                     denied @ (Found::Denied(_) | Found::DeniedElsewhere(_)) => found = denied,
@@ -158,7 +158,7 @@ fn is_denial(error: &ApiError) -> bool {
 }
 
 /// Returns the server of the socket at `path`, if it holds one of the `wanted` listeners.
-async fn open_if_owner(path: &Path, wanted: &[TcpListener]) -> Found {
+async fn open_if_owner(path: &Path, wanted: &[TcpSocket]) -> Found {
     if wanted.is_empty() {
         return Found::Nothing;
     }
@@ -172,7 +172,7 @@ async fn open_if_owner(path: &Path, wanted: &[TcpListener]) -> Found {
         }
         // A link could later be pointed at another server.
         let is_link = server.describe().await? != path;
-        let listens = owned.any(|listener| server.addresses.contains(&listener.address));
+        let listens = owned.any(|listener| server.addresses.contains(&listener.local));
         Ok((listens && !is_link).then_some(server))
     };
     match open.await {
@@ -182,7 +182,7 @@ async fn open_if_owner(path: &Path, wanted: &[TcpListener]) -> Found {
     }
 }
 
-async fn only_server(sockets: &[PathBuf], tcp: &[TcpListener]) -> Result<Found, LocalError> {
+async fn only_server(sockets: &[PathBuf], tcp: &[TcpSocket]) -> Result<Found, LocalError> {
     let (mut servers, mut otherwise) = (Vec::new(), Found::Nothing);
     for path in sockets {
         match open_if_owner(path, tcp).await {
@@ -330,7 +330,7 @@ mod tests {
             (&path, "127.0.0.1:7", own + 1, false),
             (&link, "127.0.0.1:7", own, false),
         ] {
-            let found = open_if_owner(path, &[TcpListener { address: address.parse().unwrap(), uid }]).await;
+            let found = open_if_owner(path, &[TcpSocket::listening(address, uid)]).await;
             assert_eq!(matches!(found, Found::Server(_)), expected, "{path:?} {address} {uid}");
             assert_eq!(requests.swap(0, Ordering::Relaxed), usize::from(uid == own));
         }

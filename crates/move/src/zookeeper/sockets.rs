@@ -23,7 +23,8 @@ pub fn at(addresses: &[ListenAddress]) -> PortUsers {
             && (one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified())
     };
     let is_wanted = |socket: &TcpSocket| wanted.iter().any(|address| overlaps(address, socket.local));
-    let found = |state| tcp_table::sockets(state).into_iter().filter(is_wanted);
+    let sockets = tcp_table::sockets(&[TcpState::Listen, TcpState::Established]);
+    let found = |state| sockets.iter().filter(move |socket| socket.state == state && is_wanted(socket));
     PortUsers {
         has_listener: found(TcpState::Listen).next().is_some(),
         connected: found(TcpState::Established).map(|socket| socket.remote.ip()).collect(),

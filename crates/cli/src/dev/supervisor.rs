@@ -2,8 +2,6 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -42,31 +40,26 @@ pub(super) struct Supervisor {
     slots: Vec<Slot>,
     events: Receiver<Event>,
     sender: Sender<Event>,
-    last_signal: Arc<AtomicU8>,
 }
 
 /// The supervisor's event channel, with signal delivery already installed.
 pub(super) struct SignalEvents {
     sender: Sender<Event>,
     events: Receiver<Event>,
-    /// The number of the latest signal, or 0.
-    last_signal: Arc<AtomicU8>,
 }
 
 impl SignalEvents {
     pub(super) fn new() -> Result<SignalEvents> {
         let (sender, events) = channel();
         let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).map_err(DevError::Signals)?;
-        let last_signal = Arc::new(AtomicU8::new(0));
-        let (on_signal, latest) = (sender.clone(), last_signal.clone());
+        let on_signal = sender.clone();
         std::thread::spawn(move || {
             signals.forever().filter_map(|number| u8::try_from(number).ok()).for_each(|number| {
-                latest.store(number, Ordering::Relaxed);
                 // The receiver is only dropped at exit.
                 let _ = on_signal.send(Event::Signal(number));
             });
         });
-        Ok(SignalEvents { sender, events, last_signal })
+        Ok(SignalEvents { sender, events })
     }
 }
 
@@ -89,7 +82,7 @@ impl Supervisor {
     ) -> Result<Supervisor> {
         // Servers run the same binary.
         let program = std::env::current_exe().map_err(DevError::Start)?;
-        let SignalEvents { sender, events, last_signal } = signals;
+        let SignalEvents { sender, events } = signals;
         Ok(Supervisor {
             slots: plan.members.iter().map(|_| Slot::default()).collect(),
             access: plan.access()?,
@@ -102,7 +95,6 @@ impl Supervisor {
             logs: args.logs,
             events,
             sender,
-            last_signal,
         })
     }
 
@@ -125,8 +117,10 @@ impl Supervisor {
         self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect()
     }
 
+    /// Returns the latest pending signal, for a caller that does not supervise: all other pending events are dropped.
     pub(super) fn take_signal(&self) -> Option<u8> {
-        Some(self.last_signal.swap(0, Ordering::Relaxed)).filter(|&number| number != 0)
+        let number = |event| if let Event::Signal(number) = event { Some(number) } else { None };
+        self.events.try_iter().filter_map(number).last()
     }
 
     pub(super) fn kill_all(&mut self) {
@@ -169,11 +163,7 @@ impl Supervisor {
                         eprintln!("still waiting for server {}; see {}", member.id, log.display());
                     }
                 }
-                Some(Event::Signal(number)) => {
-                    // This reports the signal, so `take_signal` must not.
-                    self.take_signal();
-                    return Ok(ControlFlow::Break(number));
-                }
+                Some(Event::Signal(number)) => return Ok(ControlFlow::Break(number)),
                 Some(Event::Serving { id, run }) => {
                     if let Some(index) = self.index(id, run) {
                         self.slots[index].serves = true;

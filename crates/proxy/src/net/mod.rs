@@ -15,6 +15,7 @@ mod socket;
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -59,6 +60,8 @@ pub struct Proxy {
     stopper: Stopper,
     http: Option<Port>,
     metrics: Arc<Metrics>,
+    /// What a reload executes. It is looked up before the start is reported, after which an upgrade may replace the file.
+    program: io::Result<PathBuf>,
     signals: Signals,
     control: Option<UnixListener>,
     arrival: Option<Arrival>,
@@ -148,8 +151,19 @@ impl Proxy {
             Some(arrival) => arrival.restore(&mut event_loop).map(|()| arrival.control.take())?,
             None => reload::listen(),
         };
-        let signals = Signals::register()?;
-        Ok(Proxy { event_loop, address, http_address, stopper, http, metrics, signals, control, arrival })
+        let (program, signals) = (reload::program_path(), Signals::register()?);
+        Ok(Proxy {
+            event_loop,
+            address,
+            http_address,
+            stopper,
+            http,
+            metrics,
+            program,
+            signals,
+            control,
+            arrival,
+        })
     }
 
     /// Whether the process was a proxy before it executed this program.
@@ -180,7 +194,8 @@ impl Proxy {
         if let Some(port) = &self.http {
             http::start(&port.listeners, &self.metrics, &gate)?;
         }
-        let mut reloads = Reloads::start(self.signals, self.control, (self.http, gate), self.stopper.waker)?;
+        let mut reloads =
+            Reloads::start(self.program, self.signals, self.control, (self.http, gate), self.stopper.waker)?;
         if let Some((arrival, clients)) = resumed {
             arrival.finish(self.address, clients);
         }

@@ -29,6 +29,7 @@ pub(super) use arrival::{Arrival, Rehearsal};
 pub(super) use control::listen;
 pub use control::{ReloadRequest, RequestError};
 pub(super) use departure::Reloads;
+pub(super) use invocation::program_path;
 pub(super) use launcher::Attempt;
 use parcel::Slot;
 pub(super) use signals::Signals;

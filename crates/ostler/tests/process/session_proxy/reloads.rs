@@ -41,10 +41,7 @@ fn installed(dir: &Path, server: SocketAddr) -> (SessionProxy, PathBuf) {
     std::os::unix::fs::symlink(OSTLER, &program).unwrap();
     let mut command = Command::new(&program);
     command.env_clear().stdin(Stdio::piped());
-    let proxy = SessionProxy::start_as(command, [server], &["--stop-on-eof"]);
-    // The proxy looks up its program after it has printed its addresses.
-    proxy.wait_for_servers(1);
-    (proxy, program)
+    (SessionProxy::start_as(command, [server], &["--stop-on-eof"]), program)
 }
 
 /// Another process writes the file, because a child of another test could inherit it while it is open, which prevents its execution.

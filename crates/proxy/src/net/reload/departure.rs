@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 
@@ -15,7 +16,7 @@ use rustix::stdio::dup2_stdout;
 
 use super::launcher::Launcher;
 use super::parcel::{Outgoing, Parcel};
-use super::{Attempt, ReloadError, Signals, State, invocation, signals};
+use super::{Attempt, ReloadError, Signals, State, signals};
 use crate::net::event_loop::EventLoop;
 use crate::net::http::Gate;
 use crate::net::port::{Port, PortState};
@@ -32,6 +33,7 @@ pub(in crate::net) struct Reloads {
 impl Reloads {
     /// Starts the last thread, and lets the calling one take signals.
     pub(in crate::net) fn start(
+        program: io::Result<PathBuf>,
         signals: Signals,
         control: Option<UnixListener>,
         (http, gate): (Option<Port>, Gate),
@@ -40,7 +42,7 @@ impl Reloads {
         let (signals, control, (sender, attempts)) =
             (Arc::new(signals), control.map(Arc::new), mpsc::channel());
         let launcher = Launcher {
-            program: invocation::program_path(),
+            program,
             signals: signals.clone(),
             control: control.clone(),
             http: gate,

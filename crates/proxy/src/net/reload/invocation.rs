@@ -17,7 +17,7 @@ pub(super) fn is_setting(name: &OsStr) -> bool {
 }
 
 /// The path by which this program was started. Symbolic links stay unresolved, because an upgrade may replace them.
-pub(super) fn program_path() -> io::Result<PathBuf> {
+pub(in crate::net) fn program_path() -> io::Result<PathBuf> {
     let (resolved, name) = (env::current_exe(), PathBuf::from(env::args_os().next().unwrap_or_default()));
     let candidates = match env::var_os("PATH") {
         Some(path) if name.components().count() == 1 => {

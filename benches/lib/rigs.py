@@ -30,22 +30,22 @@ RESTART_PAUSE_S = 1
 class Rig:
     """One server, or several that replicate each other. The directory goes when it is closed."""
 
-    def __init__(self, kind, count, work, heap_mb=HEAP_MB, snap_count=0, slow=False):
+    def __init__(self, kind, count, work, heap_mb=HEAP_MB, snap_count=0, slow=False, settings=None):
         self.kind = kind
-        snapshots = {"snapCount": snap_count} if snap_count else {}
+        further = {**({"snapCount": snap_count} if snap_count else {}), **(settings or {})}
         self.directory = work / f"{kind}-{count}"
         if kind == "etcd":
             self.servers = etcd.members(self.directory, count)
         elif count == 1:
             self.servers = [servers.Server(kind, self.directory)]
-            self._settle(self.servers[0], {**SETTINGS, **snapshots, "clientPort": self.servers[0].port,
+            self._settle(self.servers[0], {**SETTINGS, **further, "clientPort": self.servers[0].port,
                                            "clientPortAddress": "127.0.0.1"}, heap_mb)
         else:
             self.servers = servers.Ensemble(kind, self.directory, count).servers
             for server in self.servers:
                 lines = (line.split("=", 1) for line in server.config_file.read_text().splitlines())
                 members = {key: value for key, value in lines if key.startswith("server.")}
-                self._settle(server, {**ENSEMBLE_SETTINGS, **snapshots, **members}, heap_mb)
+                self._settle(server, {**ENSEMBLE_SETTINGS, **further, **members}, heap_mb)
         self.disk = slow_disk.SlowDisk(self.directory) if slow else None
         if slow:
             for server in self.servers:

@@ -6,7 +6,7 @@ use std::io;
 use std::net::ToSocketAddrs as _;
 use std::time::{Duration, Instant};
 
-use ostler_cli::tcp_table::{self, TcpState};
+use ostler_platform::tcp_table::{self, TcpState};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::verdict::{Generator, Machine};

@@ -28,7 +28,6 @@ pub mod shell;
 pub mod snapshot;
 pub mod status;
 pub mod super_user;
-pub mod tcp_table;
 pub mod tenant;
 mod text_file;
 mod times;

@@ -14,6 +14,7 @@ pub mod random;
 pub mod service_manager;
 pub mod side_task;
 pub mod startup;
+pub mod tcp_table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod tls;

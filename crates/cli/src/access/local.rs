@@ -14,6 +14,7 @@ use std::time::Duration;
 use clap::Args;
 use hyper::{Method, StatusCode};
 use ostler_client::{AttemptError, ConnectString, Connecting, ServerAddress, Stream, Transport};
+use ostler_platform::tcp_table::{self, TcpSocket, TcpState};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
@@ -21,7 +22,6 @@ use tokio::time::timeout;
 
 use super::{Access, listeners};
 use crate::http::{self, ApiError};
-use crate::tcp_table::{self, TcpSocket, TcpState};
 
 /// The client address of commands that are given no server.
 const DEFAULT_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 2181);

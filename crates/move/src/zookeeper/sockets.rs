@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
-use ostler_cli::tcp_table::{self, TcpSocket, TcpState};
 use ostler_config::ListenAddress;
+use ostler_platform::tcp_table::{self, TcpSocket, TcpState};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct PortUsers {

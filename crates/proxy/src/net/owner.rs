@@ -4,8 +4,6 @@
 
 #[cfg(target_os = "linux")]
 mod linux;
-#[cfg(target_os = "linux")]
-mod tcp_sockets;
 
 use std::io;
 use std::net::SocketAddr;

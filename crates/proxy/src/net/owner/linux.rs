@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use ostler_platform::tcp_table::sock_diag::{self, TcpSocket};
 use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
 
-use super::tcp_sockets::{self, TcpSocket};
 use super::{Answer, Query};
 
 /// The kernel truncates the name of a process to this many bytes.
@@ -22,9 +22,7 @@ pub(super) fn check_support() -> io::Result<()> {
         return Err(needs("/proc", io::Error::other("it belongs to another pid namespace")));
     }
     pidfd_open(getpid(), PidfdFlags::empty()).map_err(|error| needs("pidfds (Linux 5.3)", error.into()))?;
-    tcp_sockets::established()
-        .map(drop)
-        .map_err(|error| needs("netlink socket diagnostics (tcp_diag)", error))
+    sock_diag::established().map(drop).map_err(|error| needs("netlink socket diagnostics (tcp_diag)", error))
 }
 
 /// The established TCP sockets, and the descriptors that the candidate processes have for them.
@@ -39,7 +37,7 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(programs: &[String]) -> io::Result<Search> {
         let mut holders = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let established = tcp_sockets::established()?;
+        let established = sock_diag::established()?;
         for process in fs::read_dir("/proc")?.flatten() {
             let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
             let Some(pid) = pid.filter(|_| runs_one_of(&process.path(), programs)) else { continue };
@@ -61,7 +59,7 @@ impl Search {
     }
 
     pub(super) fn owner(&self, Query { peer, local, .. }: Query) -> Answer {
-        let (peer, local) = (tcp_sockets::canonical(peer), tcp_sockets::canonical(local));
+        let (peer, local) = (sock_diag::canonical(peer), sock_diag::canonical(local));
         let (Some(theirs), Some(ours)) = (self.sockets.get(&(peer, local)), self.sockets.get(&(local, peer)))
         else {
             return Err("it is not on this host, or in another network namespace".to_owned());

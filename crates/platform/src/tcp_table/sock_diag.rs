@@ -25,21 +25,21 @@ const BYTES_ACKED_AT: usize = 120;
 const BYTES_RECEIVED_AT: usize = 128;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TcpSocket {
-    pub(super) local: SocketAddr,
-    pub(super) peer: SocketAddr,
-    pub(super) inode: u32,
-    pub(super) has_sent: bool,
+pub struct TcpSocket {
+    pub local: SocketAddr,
+    pub peer: SocketAddr,
+    pub inode: u32,
+    pub has_sent: bool,
     /// In bytes.
-    pub(super) received: u64,
+    pub received: u64,
 }
 
 /// A dual-stack socket shows IPv4 addresses as IPv6 ones.
-pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
+pub fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-pub(super) fn established() -> io::Result<Vec<TcpSocket>> {
+pub fn established() -> io::Result<Vec<TcpSocket>> {
     let netlink = socket_with(
         AddressFamily::NETLINK,
         SocketType::DGRAM,

@@ -1,5 +1,8 @@
 //! The TCP sockets of this network namespace, from Linux's `/proc/net`. Other systems appear to have none.
 
+#[cfg(target_os = "linux")]
+pub mod sock_diag;
+
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -85,9 +88,10 @@ fn address(text: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl TcpSocket {
-    pub(crate) fn listening(address: &str, uid: u32) -> TcpSocket {
+    /// Makes a listener for a test. Panics if `address` is invalid.
+    pub fn listening(address: &str, uid: u32) -> TcpSocket {
         let remote = (Ipv4Addr::UNSPECIFIED, 0).into();
         TcpSocket { state: TcpState::Listen, local: address.parse().unwrap(), remote, uid, inode: 0 }
     }

@@ -1,5 +1,5 @@
-//! Services of the operating system and the process that the crates of the server share: clocks, listening sockets, logging, limits
-//! and exit codes.
+//! Services of the operating system and the process that the server and the commands share: clocks, listening sockets, the
+//! table of TCP sockets, logging, limits and exit codes.
 
 pub mod address;
 pub mod bandwidth_limit;

@@ -12,7 +12,7 @@ pub struct PortUsers {
     pub connected: Vec<IpAddr>,
 }
 
-/// Returns the sockets at local addresses. There are none on a system without `/proc`.
+/// Returns the sockets at local addresses. There are none on systems other than Linux.
 pub fn at(addresses: &[ListenAddress]) -> PortUsers {
     let resolve = |ListenAddress { host, port }: &ListenAddress| {
         (host.as_deref().unwrap_or("0.0.0.0"), *port).to_socket_addrs().into_iter().flatten()

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use ostler_platform::tcp_table::sock_diag::{self, TcpSocket};
+use ostler_platform::tcp_table::canonical;
+use ostler_platform::tcp_table::sock_diag::{self, Connection};
 use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
 
 use super::{Answer, Query};
@@ -22,14 +23,14 @@ pub(super) fn check_support() -> io::Result<()> {
         return Err(needs("/proc", io::Error::other("it belongs to another pid namespace")));
     }
     pidfd_open(getpid(), PidfdFlags::empty()).map_err(|error| needs("pidfds (Linux 5.3)", error.into()))?;
-    sock_diag::established().map(drop).map_err(|error| needs("netlink socket diagnostics (tcp_diag)", error))
+    sock_diag::connections().map(drop).map_err(|error| needs("netlink socket diagnostics (tcp_diag)", error))
 }
 
 /// The established TCP sockets, and the descriptors that the candidate processes have for them.
 pub(super) struct Search {
-    sockets: BTreeMap<(SocketAddr, SocketAddr), TcpSocket>,
+    sockets: BTreeMap<(SocketAddr, SocketAddr), Connection>,
     /// For each socket inode, the processes that hold it, with the path of one descriptor.
-    holders: BTreeMap<u32, BTreeMap<i32, PathBuf>>,
+    holders: BTreeMap<u64, BTreeMap<i32, PathBuf>>,
     /// For each process, the most bytes that it has received on a socket on which it has sent nothing.
     unanswered: BTreeMap<i32, u64>,
 }
@@ -37,7 +38,7 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(programs: &[String]) -> io::Result<Search> {
         let mut holders = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let established = sock_diag::established()?;
+        let established = sock_diag::connections()?;
         for process in fs::read_dir("/proc")?.flatten() {
             let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
             let Some(pid) = pid.filter(|_| runs_one_of(&process.path(), programs)) else { continue };
@@ -48,23 +49,23 @@ impl Search {
             }
         }
         let mut unanswered = BTreeMap::new();
-        for socket in established.iter().filter(|socket| !socket.has_sent) {
+        for Connection { socket, received, .. } in established.iter().filter(|it| !it.has_sent) {
             for &pid in holders.get(&socket.inode).into_iter().flat_map(BTreeMap::keys) {
                 let most = unanswered.entry(pid).or_default();
-                *most = socket.received.max(*most);
+                *most = *received.max(most);
             }
         }
-        let sockets = established.into_iter().map(|socket| ((socket.local, socket.peer), socket)).collect();
+        let sockets = established.into_iter().map(|it| ((it.socket.local, it.socket.remote), it)).collect();
         Ok(Search { sockets, holders, unanswered })
     }
 
     pub(super) fn owner(&self, Query { peer, local, .. }: Query) -> Answer {
-        let (peer, local) = (sock_diag::canonical(peer), sock_diag::canonical(local));
+        let (peer, local) = (canonical(peer), canonical(local));
         let (Some(theirs), Some(ours)) = (self.sockets.get(&(peer, local)), self.sockets.get(&(local, peer)))
         else {
             return Err("it is not on this host, or in another network namespace".to_owned());
         };
-        let holders = self.holders.get(&theirs.inode);
+        let holders = self.holders.get(&theirs.socket.inode);
         let (&pid, descriptor) = holders.and_then(BTreeMap::first_key_value).ok_or(
             "its program is not listed in --close-on-exit, runs in another pid namespace, or belongs to another user",
         )?;
@@ -78,7 +79,7 @@ impl Search {
         let pidfd = Pid::from_raw(pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
         // The pid may have been reused since the search.
         pidfd
-            .filter(|_| socket_inode(descriptor) == Some(theirs.inode))
+            .filter(|_| socket_inode(descriptor) == Some(theirs.socket.inode))
             .ok_or_else(|| format!("cannot watch process {pid}"))
     }
 }
@@ -96,6 +97,6 @@ fn runs_one_of(process: &Path, programs: &[String]) -> bool {
     })
 }
 
-fn socket_inode(descriptor: &Path) -> Option<u32> {
+fn socket_inode(descriptor: &Path) -> Option<u64> {
     fs::read_link(descriptor).ok()?.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
 }

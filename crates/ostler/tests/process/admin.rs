@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{WAIT_TIMEOUT, wait_for};
 
 /// Enables the admin server on any free port.
@@ -35,7 +35,7 @@ fn a_server_without_a_majority_is_alive_and_not_ready() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, if id == 3 { "observer" } else { "participant" }));
     for id in [1, 2, 3] {
-        ensemble.configure(id, &members, ADMIN);
+        ensemble.configure(id, &members, &format!("{ADMIN}\n{STEADY}"));
     }
     // A server without a quorum does not finish starting.
     ensemble.start(1);

@@ -108,7 +108,9 @@ fn a_gap_after_a_long_store_outage_is_detected_and_covered_by_a_snapshot() {
     std::fs::write(&path, "no directory").unwrap();
     block_on(async {
         let client = server.client().await;
-        for number in 0..300 {
+        let first_segment = dir.path().join(format!("data/ostler/{:016x}.wal", 1));
+        assert!(first_segment.exists());
+        for number in (0..20_000).take_while(|&number| number < 300 || first_segment.exists()) {
             // Write several log segments, and enough snapshots to purge them.
             let data = vec![b'x'; 3_000];
             let path = format!("/lost-{number}");

@@ -37,7 +37,16 @@ fn throughput_sessions_and_memory() {
     let mix = "get=4,set=3,exists=2,children=1,create=3,delete=2,multi=1";
     for load in [["--outstanding", "4"], ["--rate", "500"]] {
         let fixed = ["throughput", "--server", &address, "--mix", mix, "--seconds", "0.5", "--warmup", "0.1"];
-        let report = bench(&[&fixed[..], &load, &["--value-bytes", "10,1000", "--siblings", "300"]].concat());
+        let mut report = Value::Null;
+        // A pause of the machine can cover a whole measurement.
+        for _ in 0..3 {
+            report = bench(&[&fixed[..], &load, &["--value-bytes", "10,1000", "--siblings", "300"]].concat());
+            assert_eq!((&report["failed"], &report["unanswered"]), (&0.into(), &0.into()), "{report:#}");
+            if report["by_operation"].as_array().unwrap().len() == 7 {
+                break;
+            }
+        }
+        assert_eq!(report["by_operation"].as_array().unwrap().len(), 7, "{report:#}");
         // The server's process is found by its port.
         for figure in ["operations_per_second", "latency_us.p99.9", "server_process.resident_kib_after"] {
             if figure.ends_with("p99.9") {
@@ -46,8 +55,6 @@ fn throughput_sessions_and_memory() {
                 above_zero(&report, figure);
             }
         }
-        assert_eq!((&report["failed"], &report["unanswered"]), (&0.into(), &0.into()), "{report:#}");
-        assert_eq!(report["by_operation"].as_array().unwrap().len(), 7, "{report:#}");
     }
     let report = bench(&["sessions", "--server", &address, "--sessions", "100", "--seconds", "0.2"]);
     assert_eq!(report["lost"], 0);

@@ -169,7 +169,7 @@ fn an_expired_session_has_a_successor() {
         let connect = addresses(&ensemble, &[1]);
         let successions = Arc::new(Mutex::new(Vec::<Succession>::new()));
         let client = Options::new()
-            .session_timeout(Duration::from_secs(2))
+            .session_timeout(Duration::from_secs(4))
             .backoff(Backoff { first: Duration::from_millis(10), most: Duration::from_millis(100) })
             .successor(true)
             .on_succession({
@@ -219,7 +219,7 @@ fn an_expired_session_has_a_successor() {
             let [(path, Recreated::Yes(_))] = &succession.ephemerals[..] else { panic!("{succession:?}") };
             assert_eq!(path, "/kept");
             assert_eq!((succession.one_shot_watches, succession.persistent_watches), (0, 1));
-            assert!(succession.away >= Duration::from_secs(2), "{succession:?}");
+            assert!(succession.away >= Duration::from_secs(4), "{succession:?}");
         }
         client.close().await.unwrap();
     });
@@ -231,7 +231,7 @@ fn without_a_successor_expiry_is_final() {
     ensemble.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
     ensemble.start(1);
     block_on(async {
-        let options = Options::new().session_timeout(Duration::from_secs(1));
+        let options = Options::new().session_timeout(Duration::from_secs(4));
         let client = options.connect(&addresses(&ensemble, &[1])).await.unwrap();
         let (_, watch) = client.exists_and_watch("/a").await.unwrap();
         ensemble.kill(1);

@@ -52,8 +52,8 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
     let inside = PathBuf::from(format!("/proc/{}/root{}", server.pid(), mount.display()));
     let ballast = inside.join("ballast");
     block_on(async {
-        let (client, mut events) = server.connect(4_000, None).await;
-        let (other, _) = server.connect(4_000, None).await;
+        let (client, mut events) = server.connect(10_000, None).await;
+        let (other, _) = server.connect(10_000, None).await;
         let other = other.session().clone();
         let acl = open_acl();
         client.create("/a", b"", &acl, CreateMode::Ephemeral).await.unwrap();
@@ -103,7 +103,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
         // New sessions are refused, to keep the reserve for existing sessions that reconnect.
         assert!(Client::connect(server.address, &ConnectOptions::default()).await.is_err());
         server.wait_for_log("the log is out of disk space and only existing sessions");
-        let (back, _) = server.connect(4_000, Some(other)).await;
+        let (back, _) = server.connect(10_000, Some(other)).await;
         assert!(back.exists("/never", false).await.unwrap().is_none());
         assert_eq!(back.exists("/kept", false).await.unwrap().unwrap().version, version);
         back.close().await.unwrap();

@@ -51,10 +51,12 @@ fn three_servers_grow_to_five_and_shrink_again() {
     restart_with(&mut ensemble, 1, &five);
     wait_for_srvr(&ensemble, 1, DIFFER);
     ensemble.wait_for_log(1, "they take effect once 2 of the 3 voters run with the same edited lines");
-    assert!(
-        text(&run(&["status", &ensemble.address(1).to_string()]).stdout).contains("server.N lines differ")
-    );
-    assert!(succeeds(&ensemble, "status", 1), "a readiness probe must not stall the rolling restart");
+    wait_for("the warning in the status", || {
+        let status = run(&["status", &ensemble.address(1).to_string()]);
+        let warns = text(&status.stdout).contains("server.N lines differ");
+        assert!(!warns || status.status.success(), "a readiness probe must not stall the rolling restart");
+        warns
+    });
     wait_for("permission to restart the next server", || succeeds(&ensemble, "upgrade-check", 2));
     assert_eq!(ensemble.members(1), three);
 
@@ -138,7 +140,8 @@ fn a_server_with_the_secret_serves_before_its_reconfig_and_not_after_its_removal
     ensemble.stop(4);
     ensemble.start(4);
     write(&ensemble, 4);
-    assert_eq!((ensemble.mode(4).as_deref(), ensemble.members(4)), (Some("observer"), vec![1, 2, 3]));
+    ensemble.wait_for_mode(4, &["observer"]);
+    assert_eq!(ensemble.members(4), [1, 2, 3]);
 
     assert_eq!(ensemble.add(4, 4, "participant"), Ok(vec![1, 2, 3, 4]));
     ensemble.wait_for_mode(4, &["leader", "follower"]);

@@ -38,7 +38,7 @@ fn plan(dir: &Path, servers: u8, settings: &[&str]) -> Vec<Member> {
     // Stop `ostler dev` as soon as it has written the configuration, and remove any data that its servers created.
     let mut dev = command();
     dev.args(["dev", "--json", "--servers", &servers.to_string(), "--dir"]).arg(dir);
-    for setting in settings {
+    for setting in settings.iter().flat_map(|settings| settings.lines()) {
         dev.args(["--set", setting]);
     }
     let mut dev = dev.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

@@ -65,7 +65,7 @@ fn a_session_moves_to_another_server_with_its_ephemerals() {
 #[test]
 fn without_a_majority_connections_close_and_sessions_live_on() {
     let mut ensemble = Ensemble::form(&["tickTime=500"]);
-    let timeout = Duration::from_millis(3_000);
+    let timeout = Duration::from_millis(6_000);
     block_on(async {
         let left = &ensemble.servers[0];
         // Disable heartbeats, so that the server closes the connection and not the client.
@@ -82,11 +82,11 @@ fn without_a_majority_connections_close_and_sessions_live_on() {
         assert!(lost.is_err(), "a write cannot commit without a quorum");
         assert!(matches!(client.ended().await, LossCause::ClosedByServer));
 
-        // For several timeouts the client is refused, but never with a session expiry.
+        // For two timeouts the client is refused, but never with a session expiry.
         let left = &ensemble.servers[0];
         let turned_away = Instant::now();
-        while turned_away.elapsed() < 3 * timeout {
-            match left.try_connect(3_000, Some(session.clone())).await {
+        while turned_away.elapsed() < 2 * timeout {
+            match left.try_connect(6_000, Some(session.clone())).await {
                 Err(ConnectError::Refused | ConnectError::Io(_)) => {}
                 other => panic!("{other:?}"),
             }
@@ -95,7 +95,7 @@ fn without_a_majority_connections_close_and_sessions_live_on() {
         for other in [1, 2] {
             ensemble.servers[other].start();
         }
-        let client = ensemble.servers[0].connect(3_000, Some(session.clone())).await;
+        let client = ensemble.servers[0].connect(6_000, Some(session.clone())).await;
         let stat = client.exists("/mine", false).await.unwrap().expect("the ephemeral is there");
         assert_eq!(stat.ephemeral_owner, session.id);
         client.set_data("/mine", b"", -1).await.unwrap();

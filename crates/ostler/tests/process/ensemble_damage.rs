@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::content::files;
 use crate::ensemble::{Ensemble, Member};
 use crate::ensemble_disks::{compare, write};
-use crate::server::block_on;
+use crate::server::{block_on, wait_for};
 
 /// Small limits, so that there are several segments and snapshots.
 const SETTINGS: [&str; 3] = ["preAllocSize=64", "snapCount=200", "autopurge.purgeInterval=1"];
@@ -59,8 +59,10 @@ fn a_member_with_a_corrupt_log_resyncs_from_its_peers() {
     );
     let [kept] = &aside(member)[..] else { panic!("{:?}", aside(member)) };
     assert!(kept.join(segment.file_name().unwrap()).exists(), "the evidence is kept");
-    assert!(member.ask("srvr").contains("Warning: the data of this server could not be used"));
-    assert!(member.ask("mntr").contains("zk_ostler_data_set_aside_timestamp_seconds"));
+    wait_for("the warning", || {
+        member.ask("srvr").contains("Warning: the data of this server could not be used")
+    });
+    wait_for("the metric", || member.ask("mntr").contains("zk_ostler_data_set_aside_timestamp_seconds"));
     assert!(!member.data_dir.join("ostler.lost").exists(), "it is an ordinary member again");
     block_on(async {
         write(&ensemble.servers[down].client().await, "after", 10).await;

@@ -12,7 +12,8 @@ use crate::ensemble_disks::compare;
 use crate::server::{block_on, wait_for};
 
 /// Small segments, because a full disk is detected when the next segment is needed.
-const SETTINGS: [&str; 3] = ["preAllocSize=256", "snapCount=100000", "tickTime=500"];
+const SETTINGS: [&str; 4] =
+    ["preAllocSize=256", "snapCount=100000", "tickTime=500", "maxSessionTimeout=30000"];
 const VALUE: [u8; 10_000] = [b'x'; 10_000];
 
 /// Writes until `enough` returns true, and returns the final version. Every write must succeed.
@@ -123,7 +124,9 @@ fn a_full_server_sends_its_clients_elsewhere_unless_all_are_full() {
         // The snapshots fail at once, and again after 5 s, which is longer than the delay before draining.
         wait_for("a second snapshot", || full.log().matches("snapshot failed").count() >= 2);
         assert!(own.exists("/kept", false).await.unwrap().is_some());
-        assert!(ensemble.servers.iter().all(|server| readiness(server).contains("200")));
+        wait_for("all to be ready", || {
+            ensemble.servers.iter().all(|server| readiness(server).contains("200"))
+        });
 
         for server in ensemble.servers.iter().filter(|server| server.id != full.id) {
             std::fs::remove_file(server.ballast()).unwrap();

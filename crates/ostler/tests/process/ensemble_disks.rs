@@ -6,6 +6,7 @@ use ostler_wire::Request;
 
 use crate::content::{dump, files};
 use crate::ensemble::{Ensemble, Member};
+use crate::member_servers::STEADY;
 use crate::server::{block_on, wait_for};
 
 /// Creates `/NAME-0` and so on.
@@ -62,7 +63,7 @@ fn a_server_whose_disk_was_wiped_is_replaced_and_catches_up() {
 
 #[test]
 fn a_lagging_server_catches_up_from_a_snapshot() {
-    let mut ensemble = Ensemble::form(&["snapCount=100", "preAllocSize=64"]);
+    let mut ensemble = Ensemble::form(&["snapCount=100", "preAllocSize=64", STEADY]);
     let late = ensemble.follower();
     ensemble.servers[late].stop();
     block_on(async {
@@ -75,23 +76,34 @@ fn a_lagging_server_catches_up_from_a_snapshot() {
                 client.call(&Request::SetData { path: name.into(), data: None, version: -1 }).await.unwrap();
             }
             client.close().await.unwrap();
-            for other in [(late + 1) % 3, (late + 2) % 3] {
-                ensemble.servers[other].stop();
-                ensemble.servers[other].start();
-                ensemble.wait_until_all_serve();
-            }
+            // Both restart together, so that the leader's counter has no earlier sync.
+            let others = [(late + 1) % 3, (late + 2) % 3];
+            others.into_iter().for_each(|other| ensemble.servers[other].stop());
+            others.into_iter().for_each(|other| ensemble.servers[other].start());
+            ensemble.wait_until_all_serve();
         }
         let leader = ensemble.wait_until_all_serve();
-        let has =
-            |ensemble: &Ensemble, line| ensemble.servers[leader].ask("mntr").lines().any(|it| it == line);
-        wait_for("the sync of the other follower", || !has(&ensemble, "zk_diff_count\t0"));
-        ensemble.servers[leader].ask("srst");
-        wait_for("the reset", || has(&ensemble, "zk_diff_count\t0"));
+        let syncs = |ensemble: &Ensemble| {
+            let mut count = None;
+            wait_for("the leader's figures", || {
+                let figures = ensemble.servers[leader].ask("mntr");
+                count =
+                    figures.lines().find_map(|it| it.strip_prefix("zk_diff_count\t")?.parse::<u64>().ok());
+                count.is_some()
+            });
+            count.unwrap()
+        };
+        wait_for("the sync of the other follower", || syncs(&ensemble) > 0);
+        let before = syncs(&ensemble);
         ensemble.servers[late].start();
         ensemble.wait_until_all_serve();
         ensemble.servers[late].wait_for_log("this server is behind; fetching a snapshot");
         compare(&ensemble.servers).await;
-        assert!(has(&ensemble, "zk_diff_count\t0"), "a snapshot is no sync from the log");
+        assert_eq!(syncs(&ensemble), before, "a snapshot is no sync from the log");
+        wait_for("the reset", || {
+            ensemble.servers[leader].ask("srst");
+            syncs(&ensemble) == 0
+        });
     });
 }
 
@@ -125,7 +137,8 @@ fn a_server_with_the_data_of_another_cluster_is_refused_on_both_sides() {
 
 #[test]
 fn a_disk_restored_from_an_old_copy_is_noticed() {
-    let mut ensemble = Ensemble::form(&[]);
+    // Only the leader that has seen the later acknowledgements can detect their loss.
+    let mut ensemble = Ensemble::form(&[STEADY]);
     let backup = tempfile::tempdir().unwrap();
     let old = ensemble.follower();
     ensemble.servers[old].stop();
@@ -140,10 +153,10 @@ fn a_disk_restored_from_an_old_copy_is_noticed() {
     ensemble.servers[old].stop();
     ensemble.servers[old].restore(backup.path());
     ensemble.servers[old].start();
+    ensemble.servers[old].wait_for_log("by restoring an old copy of the data directory");
     let status = ensemble.servers[old].wait();
     let log = ensemble.servers[old].log();
     assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("by restoring an old copy of the data directory"), "{log}");
     assert!(!files(&ensemble.servers[old].data_dir.join("ostler"), ".wal").is_empty(), "nothing is removed");
 
     // Restart the server, as a supervisor would.

@@ -143,7 +143,11 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
 #[test]
 fn servers_without_http_report_their_stalls_refusals_and_details() {
     let (ensemble, http) = form(3, &[1], "maxCnxns=5");
-    let page = get(&http, 1, "servers/3", "");
+    let mut page = Value::Null;
+    wait_for("the details of server 3", || {
+        page = get(&http, 1, "servers/3", "");
+        page["disks"].is_array()
+    });
     assert_eq!(
         (&page["member"]["id"], &page["disks"][1]["role"]),
         (&json!(3), &json!("dataLogDir")),

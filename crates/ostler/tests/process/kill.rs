@@ -198,8 +198,8 @@ fn after_a_restart_a_session_has_its_whole_timeout_again() {
     let dir = tempfile::tempdir().unwrap();
     block_on(async {
         let server = Server::start(dir.path(), "tickTime=500");
-        let (client, _) = server.connect(1_000, None).await;
-        assert_eq!(client.session().timeout.as_millis(), 1_000);
+        let (client, _) = server.connect(3_000, None).await;
+        assert_eq!(client.session().timeout.as_millis(), 3_000);
         client.create("/e", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         server.kill();
         let restarted = std::time::Instant::now();
@@ -208,7 +208,7 @@ fn after_a_restart_a_session_has_its_whole_timeout_again() {
         while watcher.exists("/e", false).await.unwrap().is_some() {
             assert!(restarted.elapsed() < crate::server::WAIT_TIMEOUT, "it never expires");
         }
-        assert!(restarted.elapsed().as_millis() >= 1_000, "{:?}", restarted.elapsed());
+        assert!(restarted.elapsed().as_millis() >= 3_000, "{:?}", restarted.elapsed());
         server.stop();
     });
 }

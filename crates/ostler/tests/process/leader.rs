@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::ensemble_disks::write;
 use crate::history::{form, get, wait_for_event};
 use crate::local_socket::{failed, succeeded};
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{block_on, run, text, wait_for};
 
 /// A busy machine must not move the leader, or make a server too slow to take clients.
@@ -32,7 +32,8 @@ fn wait_for_state(ensemble: &Ensemble, observer: u8, id: u8, state: &str) {
 
 #[test]
 fn an_administrator_moves_the_leader_and_clients_stay_connected() {
-    let (mut ensemble, http) = form(3, &[1], &format!("{CALM}\n4lw.commands.whitelist=*, rqld"));
+    let (mut ensemble, http) =
+        form(3, &[1], &format!("{CALM}\n{STEADY}\nmaxSessionTimeout=30000\n4lw.commands.whitelist=*, rqld"));
     let old = ensemble.leader(&[1, 2, 3]);
     let (new, other) = (old % 3 + 1, (old + 1) % 3 + 1);
     block_on(async {

@@ -18,6 +18,9 @@ use crate::server::{WAIT_TIMEOUT, command, run, text, wait_for};
 /// `super:secret`.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
+/// Settings under which a pause of up to 3 s causes no election, and no server reports the loss of its quorum.
+pub const STEADY: &str = "ostler.electionTicks=60\nostler.avoidBadLeader=false";
+
 /// The directories and addresses of all servers, and the running processes, which are killed with the test.
 pub struct Ensemble {
     dir: tempfile::TempDir,

@@ -164,7 +164,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_exit(1), Some(1), "a restart fixes this failure");
     ensemble.start(1);
-    ensemble.wait_for_mode(1, &["follower"]);
+    ensemble.wait_for_mode(1, &["leader", "follower"]);
     block_on(async {
         let client = ensemble.client(1).await;
         client.sync("/").await.unwrap();

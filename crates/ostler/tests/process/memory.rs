@@ -35,14 +35,14 @@ fn without_memory_creates_are_refused_until_deletes_free_some() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "memoryLimit=160M\ntickTime=500");
     block_on(async {
-        let (client, _events) = server.connect(4_000, None).await;
+        let (client, _events) = server.connect(10_000, None).await;
         let count = fill(&client).await;
         assert!(count > 100, "only {count} znodes of 200 kB fit into 160 MiB");
         assert!(server.resident_bytes() < 160 << 20);
         server.wait_for_log("memory is short");
 
         // Other requests are still served, also for new sessions.
-        let (other, _events) = server.connect(4_000, None).await;
+        let (other, _events) = server.connect(10_000, None).await;
         let (data, stat) = other.get_data("/n-0", true).await.unwrap();
         assert_eq!(data.as_deref(), Some(&VALUE[..]));
         other.set_data("/n-0", &VALUE[1..], stat.version).await.unwrap();

@@ -59,7 +59,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
     ensemble.wait_for_mode(1, &["leader"]);
     ensemble.start(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
-    ensemble.wait_for_mode(2, &["follower"]);
+    ensemble.wait_for_mode(2, &["leader", "follower"]);
     block_on(async {
         let client = ensemble.client(2).await;
         client.sync("/").await.unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ostler_client::connection::{Client, ConnectOptions};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{block_on, command, text};
 
 const IDS: [u8; 3] = [1, 2, 3];
@@ -54,7 +54,7 @@ fn reconnect_to(next: SocketAddr, mut client: Client) {
 #[test]
 fn clients_are_spread_over_the_client_ports_and_through_the_local_socket() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&IDS, "ostler.admins=ip:127.0.0.1");
+    ensemble.form(&IDS, &format!("{STEADY}\nostler.admins=ip:127.0.0.1"));
     let (address, auth_file) = (ensemble.address(2).to_string(), ensemble.auth_file());
     let remote = [&address, "--auth-file", auth_file.to_str().unwrap()];
     let admin_file = ensemble.server_dir(1).join("admin");
@@ -105,7 +105,7 @@ fn clients_are_spread_over_the_client_ports_and_through_the_local_socket() {
 #[test]
 fn clients_that_know_one_server_end_the_command_with_a_failure() {
     let mut ensemble = Ensemble::new(2);
-    ensemble.form(&IDS[..2], "");
+    ensemble.form(&IDS[..2], STEADY);
     block_on(async {
         for _ in 0..2 {
             reconnect_to(ensemble.address(1), ensemble.connect(1, options()).await);

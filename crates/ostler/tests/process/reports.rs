@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use ostler_client::connection::ConnectOptions;
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{block_on, wait_for};
 
 fn figure(ensemble: &Ensemble, id: u8, key: &str) -> Option<String> {
@@ -22,7 +22,7 @@ fn number(ensemble: &Ensemble, id: u8, key: &str) -> i64 {
 #[test]
 fn a_leader_and_a_follower_show_zookeepers_metrics() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "");
+    ensemble.form(&[1, 2, 3], STEADY);
     let leader = ensemble.leader(&[1, 2, 3]);
     let follower = 1 + leader % 3;
     block_on(async {
@@ -58,7 +58,7 @@ fn a_leader_and_a_follower_show_zookeepers_metrics() {
 #[test]
 fn a_leader_counts_syncs_and_sessions_that_resume_elsewhere() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "");
+    ensemble.form(&[1, 2, 3], STEADY);
     let leader = ensemble.leader(&[1, 2, 3]);
     let follower = 1 + leader % 3;
     ensemble.stop(follower);

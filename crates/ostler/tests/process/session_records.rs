@@ -11,7 +11,7 @@ use crate::member_servers::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
 /// Timeout of sessions that should expire.
-const SHORT: Duration = Duration::from_millis(1_000);
+const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(30);
 const SETTINGS: &str = "tickTime=500\nostler.admins=ip:127.0.0.1";
 
@@ -80,11 +80,6 @@ fn every_cause_is_distinguished() {
         let done = kill(&id.to_string(), true);
         assert!(done.status.success(), "{}", text(&done.stderr));
 
-        let moved = connect(&ensemble, 1, LONG, None).await;
-        let too_large = moved.create("/large", &vec![0; 2 << 20], &open_acl(), CreateMode::Persistent).await;
-        assert_eq!(too_large.unwrap_err().code(), Some(ErrorCode::BadArguments));
-        let moved = connect(&ensemble, 1, LONG, Some(moved.session().clone())).await;
-
         wait_for_cause(&ensemble, 1, closed.session().id, "closed_by_client");
         wait_for_cause(&ensemble, 1, id, "killed_by_operator");
         wait_for_cause(&ensemble, 1, gone.session().id, "client_gone");
@@ -98,7 +93,15 @@ fn every_cause_is_distinguished() {
         let told = wait_for_cause(&ensemble, 1, late.session().id, "client_gone");
         assert_eq!(told["life"]["end"]["came_back"]["times"], 1);
 
-        let told = explain(&ensemble, 1, moved.session().id);
+        let moved = connect(&ensemble, 1, LONG, None).await;
+        let too_large = moved.create("/large", &vec![0; 2 << 20], &open_acl(), CreateMode::Persistent).await;
+        assert_eq!(too_large.unwrap_err().code(), Some(ErrorCode::BadArguments));
+        let moved = connect(&ensemble, 1, LONG, Some(moved.session().clone())).await;
+        let mut told = Value::Null;
+        wait_for("the record of the first connection's end", || {
+            told = explain(&ensemble, 1, moved.session().id);
+            !told["life"]["connections"][0]["end"].is_null()
+        });
         assert_eq!((&told["life"]["state"], &told["diagnosis"]["cause"]), (&"live".into(), &"alive".into()));
         let connections = &told["life"]["connections"];
         assert_eq!((&connections[0]["end"], &connections[0]["oversized"]), (&"moved".into(), &1.into()));
@@ -232,7 +235,7 @@ fn the_records_of_all_servers_merge_into_one_session_history() {
             run(&["session", "kill", &session, "--server", &address, "--auth-file", auth.to_str().unwrap()]);
         assert!(done.status.success(), "{}", text(&done.stderr));
         // This client has no other server address.
-        let left = connect(&ensemble, 2, SHORT * 3, None).await;
+        let left = connect(&ensemble, 2, SHORT, None).await;
         ensemble.kill(2);
         wait_for_cause(&ensemble, 3, left.session().id, "server_stopped");
         let told = wait_for_cause(&ensemble, 3, lost.session().id, "killed_by_operator");
@@ -248,19 +251,19 @@ fn stalls_and_partitions_are_reported_as_causes() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], SETTINGS);
     block_on(async {
-        let stalled = connect(&ensemble, 1, SHORT * 3, None).await;
+        let stalled = connect(&ensemble, 1, SHORT, None).await;
         ensemble.signal(1, Signal::STOP);
         // Let time pass while the server is paused, so that its client times out.
-        tokio::time::sleep(SHORT * 3 / 2).await;
+        tokio::time::sleep(SHORT / 2).await;
         stalled.disconnect().await;
         ensemble.signal(1, Signal::CONT);
         wait_for_cause(&ensemble, 3, stalled.session().id, "server_stalled");
 
-        let cut_off = connect(&ensemble, 1, SHORT * 4, None).await;
+        let cut_off = connect(&ensemble, 1, SHORT * 4 / 3, None).await;
         let others = [2, 3];
         others.iter().for_each(|id| ensemble.signal(*id, Signal::STOP));
         while cut_off.ping().await.is_ok() {
-            tokio::time::sleep(SHORT / 100).await;
+            tokio::time::sleep(SHORT / 300).await;
         }
         others.iter().for_each(|id| ensemble.signal(*id, Signal::CONT));
         wait_for_cause(&ensemble, 3, cut_off.session().id, "server_cut_off");

@@ -193,6 +193,9 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
                 witness.moves_to(ensemble.address(stay[1])).await;
             }
         }
+        wait_for("100 writes", || {
+            writer.thread.is_finished() || writer.acknowledged.load(Ordering::Relaxed) > 100
+        });
         let acknowledged = writer.end();
         assert!(acknowledged > 100, "only {acknowledged} writes were acknowledged");
         let mut clients = Vec::new();

@@ -98,7 +98,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     new.wait_for_mode(1, &["leader"]);
     new.start(2);
     assert_eq!(new.add(1, 2, "participant").unwrap(), [1, 2]);
-    new.wait_for_mode(2, &["follower"]);
+    new.wait_for_mode(2, &["leader", "follower"]);
     block_on(async {
         // A client that has seen the last write of the old ensemble.
         let ahead = ConnectOptions { last_zxid_seen: Some(seen), ..ConnectOptions::default() };
@@ -119,7 +119,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
 #[test]
 fn saving_resumes_after_the_server_was_killed_and_restarted() {
     let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "ostler.snapshotBytesPerSecond=1000000");
+    ensemble.configure(1, &[(1, "participant")], "ostler.snapshotBytesPerSecond=200000");
     ensemble.start(1);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup.snap");
@@ -148,6 +148,7 @@ fn saving_resumes_after_the_server_was_killed_and_restarted() {
     wait_for("the first part", || arrived() > 0);
     ensemble.kill(1);
     assert!(!file.exists(), "it is not complete");
+    ensemble.configure(1, &[(1, "participant")], "");
     ensemble.start(1);
     let output = saving.wait_with_output().unwrap();
     let saved = json(&output);

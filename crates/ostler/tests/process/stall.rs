@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::server::{Server, block_on, command, write_config};
 
 /// Timeout of the sessions that must survive the pause.
-const TIMEOUT: Duration = Duration::from_millis(1_500);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs all tasks concurrently.
 async fn all<T: Send + 'static>(tasks: impl Iterator<Item: Future<Output = T> + Send + 'static>) -> Vec<T> {
@@ -59,7 +59,7 @@ fn a_paused_server_expires_no_waiting_session() {
                 client.disconnect().await;
             }
             // Let time pass while the server is paused.
-            tokio::time::sleep(2 * TIMEOUT + TIMEOUT / 2).await;
+            tokio::time::sleep(2 * TIMEOUT).await;
             server.signal(Signal::CONT);
             let back = all(clients[10..].iter().map(|client| connect(Some(client.session().clone())))).await;
             clients.splice(10.., back);

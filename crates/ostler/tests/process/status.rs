@@ -4,7 +4,7 @@ use ostler_client::{AddWatchMode, Client, CreateMode};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{Server, block_on, run, text, wait_for};
 
 /// Timeout in milliseconds for commands that must succeed.
@@ -20,7 +20,7 @@ fn ask(arguments: &[&str]) -> (i32, Vec<Value>) {
 #[test]
 fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "");
+    ensemble.form(&[1, 2, 3], STEADY);
     let [first, second, third] = [1, 2, 3].map(|id| ensemble.address(id).to_string());
 
     let (status, members) = ask(&["members", "--timeout", LONG_TIMEOUT_MS, "--json", &second]);

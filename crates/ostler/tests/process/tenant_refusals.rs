@@ -37,14 +37,18 @@ fn refusals_at_each_limit_are_an_event() {
         for write in flood {
             write.await.unwrap();
         }
+        // The event has the tenant's use at the next reading, so the sessions must stay connected until then.
+        let wait = move || {
+            for text in [
+                "Tenant znodes had 51 requests refused at a limit on server 1: it used 3 of 3 znodes.",
+                "Tenant bytes had 51 requests refused at a limit on server 1: it used 10 of 10 bytes.",
+                "Tenant sessions had 1 request refused at a limit on server 1: it used 1 of 1 sessions.",
+                "Tenant watches had 1 request refused at a limit on server 1: it used 1 of 1 watches.",
+                "of 1 writes per second.",
+            ] {
+                wait_for_event(&http, 1, "kind=tenant_refused", text);
+            }
+        };
+        tokio::task::spawn_blocking(wait).await.unwrap();
     });
-    for text in [
-        "Tenant znodes had 51 requests refused at a limit on server 1: it used 3 of 3 znodes.",
-        "Tenant bytes had 51 requests refused at a limit on server 1: it used 10 of 10 bytes.",
-        "Tenant sessions had 1 request refused at a limit on server 1: it used 1 of 1 sessions.",
-        "Tenant watches had 1 request refused at a limit on server 1: it used 1 of 1 watches.",
-        "of 1 writes per second.",
-    ] {
-        wait_for_event(&http, 1, "kind=tenant_refused", text);
-    }
 }

@@ -10,7 +10,7 @@ use ostler_client::Options;
 use ostler_client::tls::{StoreFile, Tls, TlsSettings};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{block_on, command, run, text};
 
 /// Three servers with certificates of one authority, and plain ports besides.
@@ -33,7 +33,7 @@ impl TlsEnsemble {
             let settings = format!(
                 "secureClientPort={}\nssl.keyStore.location={keys}/keys.pem\nssl.trustStore.location={keys}/trust.pem\n\
                  sslQuorum=true\nssl.quorum.keyStore.location={keys}/keys.pem\n\
-                 ssl.quorum.trustStore.location={keys}/trust.pem\nssl.quorum.hostnameVerification=true\n",
+                 ssl.quorum.trustStore.location={keys}/trust.pem\nssl.quorum.hostnameVerification=true\n{STEADY}\n",
                 secured.address(id).port(),
             );
             let members = [(1, "participant"), (2, "participant"), (3, "participant")];

@@ -114,7 +114,7 @@ fn an_outage_of_all_servers_is_named() {
 #[test]
 fn a_freeze_of_all_servers_is_named_before_and_after_the_expiry() {
     for count in [1, 3] {
-        let ((ensemble, _http), runtime) = (form(count, &[1], ""), runtime());
+        let ((ensemble, _http), runtime) = (form(count, &[1], "maxSessionTimeout=36000"), runtime());
         let (_client, session) = open(&runtime, ensemble.address(1));
         let (_patient, patient) = open_for(6 * TIMEOUT, &runtime, ensemble.address(1));
         let observed = Instant::now() + Duration::from_secs(1);

@@ -12,7 +12,7 @@ use ostler_client::{Client, CreateMode, Metrics, OpCode, Version};
 use ostler_recipes::{Cache, Change, Error};
 use tokio::sync::watch;
 
-use super::{connect, options, server};
+use super::{HASTY, connect, options, server};
 use crate::gate::Gate;
 use crate::server::{WAIT_TIMEOUT, block_on};
 
@@ -60,8 +60,7 @@ fn a_cache_follows_its_tree_also_while_the_server_is_away() {
         let writer = connect(&server, options()).await;
         writer.ensure_path("/app/a/b/c").await.unwrap();
         // The reader's sessions expire while the server is down, and the cache continues.
-        let reader =
-            connect(&server, options().session_timeout(Duration::from_secs(1)).successor(true)).await;
+        let reader = connect(&server, options().session_timeout(HASTY).successor(true)).await;
         let (known, expected) = watch::channel(None);
         let follows = tokio::spawn(follow(Cache::tree(&reader, "/app").await.unwrap(), expected));
         let write = async |round: usize| {

@@ -1,11 +1,9 @@
 //! Leader election and succession.
 
-use std::time::Duration;
-
 use ostler_client::Version;
 use ostler_recipes::{Election, ElectionLayout, Term};
 
-use super::{connect, options, server, until};
+use super::{HASTY, connect, options, server, until};
 use crate::server::block_on;
 
 #[test]
@@ -45,8 +43,7 @@ fn the_next_candidate_leads_when_the_leader_leaves() {
 fn a_candidate_stands_again_after_it_was_deposed_and_in_the_next_session() {
     let mut server = server();
     block_on(async {
-        let client =
-            connect(&server, options().session_timeout(Duration::from_secs(1)).successor(true)).await;
+        let client = connect(&server, options().session_timeout(HASTY).successor(true)).await;
         let mut candidate = Election::new(&client, "/leader").join();
         let first = candidate.elected().await.unwrap();
         client.delete(first.path(), Version::Any).await.unwrap();

@@ -26,7 +26,7 @@ async fn write(fence: Fence) {
 #[test]
 fn no_former_holder_writes_after_its_successor() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "tickTime=200\nminSessionTimeout=500");
+    ensemble.form(&[1, 2, 3], super::SETTINGS);
     block_on(async {
         let servers = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");
         let observer = options().connect(&servers).await.unwrap();

@@ -14,7 +14,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::{connect, options, server, until};
+use super::{HASTY, connect, options, server, until};
 use crate::server::block_on;
 
 /// Requests and events of the contenders, counted by the server.
@@ -285,7 +285,7 @@ fn a_lock_outlives_its_server_but_not_its_session() {
     let mut server = server();
     block_on(async {
         let patient = connect(&server, options().session_timeout(Duration::from_secs(30))).await;
-        let hasty = connect(&server, options().session_timeout(Duration::from_secs(1)).successor(true)).await;
+        let hasty = connect(&server, options().session_timeout(HASTY).successor(true)).await;
         patient.create("/data", b"", CreateMode::Persistent).await.unwrap();
         let kept = Lock::new(&patient, "/kept").acquire().await.unwrap();
         let held = Lock::new(&hasty, "/lock").acquire().await.unwrap();
@@ -329,7 +329,7 @@ fn a_wait_continues_in_the_next_session() {
         let held = Lock::new(&holder, "/lock").acquire().await.unwrap();
         let mut waiting = Vec::new();
         for successor in [true, false] {
-            let hasty = options().session_timeout(Duration::from_secs(1)).successor(successor);
+            let hasty = options().session_timeout(HASTY).successor(successor);
             let client = connect(&server, hasty).await;
             let task = tokio::spawn({
                 let lock = Lock::new(&client, "/lock");

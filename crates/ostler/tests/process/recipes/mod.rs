@@ -13,10 +13,14 @@ use ostler_client::{Backoff, Client, Options};
 
 use crate::member_servers::Ensemble;
 
+const SETTINGS: &str = "tickTime=200\nminSessionTimeout=500\nmaxSessionTimeout=30000";
+/// The timeout of a session that a test lets expire. Until then it must survive the pauses of a busy machine.
+const HASTY: Duration = Duration::from_secs(3);
+
 /// Starts one server with short session timeouts that keeps its port across restarts.
 fn server() -> Ensemble {
     let mut server = Ensemble::new(1);
-    server.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
+    server.configure(1, &[(1, "participant")], SETTINGS);
     server.start(1);
     server
 }

@@ -12,7 +12,7 @@ use ostler_recipes::{
 };
 
 use super::locks::Counts;
-use super::{connect, options, server, until};
+use super::{HASTY, connect, options, server, until};
 use crate::server::block_on;
 
 #[test]
@@ -94,8 +94,7 @@ fn a_presence_is_recreated_until_it_is_withdrawn() {
     let mut server = server();
     block_on(async {
         let observer = connect(&server, options()).await;
-        let client =
-            connect(&server, options().session_timeout(Duration::from_secs(1)).successor(true)).await;
+        let client = connect(&server, options().session_timeout(HASTY).successor(true)).await;
         let group = Group::new(&client, "/services/web");
         assert!(group.members().await.unwrap().is_empty());
         let mut member = group.join("host-1", "one");
@@ -194,7 +193,7 @@ fn an_entry_is_for_one_until_it_is_finished() {
     let mut server = server();
     block_on(async {
         let client = connect(&server, options()).await;
-        let hasty = connect(&server, options().session_timeout(Duration::from_secs(1))).await;
+        let hasty = connect(&server, options().session_timeout(HASTY)).await;
         let queue = Queue::new(&client, "/jobs");
         assert!(queue.is_empty().await.unwrap());
         queue.put(b"second").await.unwrap();

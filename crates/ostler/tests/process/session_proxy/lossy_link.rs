@@ -2,7 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ impl LossySetup {
 /// A TCP relay in front of a server that can discard the server's output, and then close all connections.
 pub(super) struct LossyLink {
     pub(super) address: SocketAddr,
-    /// The output of this many connections is discarded, counted from the first.
-    discarded: Arc<AtomicUsize>,
+    /// The numbers of the connections whose output is discarded.
+    discarded: Arc<Mutex<Range<usize>>>,
     is_degraded: Arc<AtomicBool>,
     sockets: Arc<Mutex<Vec<TcpStream>>>,
 }
@@ -65,7 +66,7 @@ impl LossyLink {
                         while let Ok(count @ 1..) = from.read(&mut chunk) {
                             let mut bytes = chunk[..count].to_vec();
                             if is_lossy {
-                                if number < discarded.load(Ordering::SeqCst) {
+                                if discarded.lock().unwrap().contains(&number) {
                                     continue;
                                 }
                                 if is_degraded.load(Ordering::SeqCst) {
@@ -91,17 +92,19 @@ impl LossyLink {
     }
 
     pub(super) fn discard(&self) {
-        self.discarded.store(usize::MAX, Ordering::SeqCst);
+        *self.discarded.lock().unwrap() = 0..usize::MAX;
     }
 
-    pub(super) fn discard_on_open_connections(&self) {
-        self.discarded.store(self.sockets.lock().unwrap().len() / 2, Ordering::SeqCst);
+    /// Spares the proxy's monitor, whose silence would indicate a partition.
+    pub(super) fn discard_on_newest_connection(&self) {
+        let count = self.sockets.lock().unwrap().len() / 2;
+        *self.discarded.lock().unwrap() = count - 1..count;
     }
 
     pub(super) fn cut(&self) {
         let mut sockets = self.sockets.lock().unwrap();
         sockets.drain(..).for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
-        self.discarded.store(0, Ordering::SeqCst);
+        *self.discarded.lock().unwrap() = 0..0;
     }
 }
 

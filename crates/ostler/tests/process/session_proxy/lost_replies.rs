@@ -123,7 +123,7 @@ fn a_session_leaves_a_silent_connection_with_the_replies_to_long_multis() {
     block_on(async {
         let (client, _) = proxy.connect().await;
         create(&client, "/a").await;
-        link.discard_on_open_connections();
+        link.discard_on_newest_connection();
         let multi =
             Request::Multi(vec![WriteOp::SetData { path: "/a".into(), data: None, version: -1 }; 3_000]);
         let pending = [client.start(&multi).await, client.start(&multi).await];
@@ -143,7 +143,7 @@ fn a_resumed_session_is_not_taken_back_by_its_older_connection() {
     block_on(async {
         let (older, _) = proxy.connect().await;
         // The server's reason for closing the older connection is lost.
-        link.discard_on_open_connections();
+        link.discard_on_newest_connection();
         let (newer, _) = proxy.process.connect(40_000, Some(older.session().clone())).await;
         older.ended().await;
         create(&newer, "/kept").await;

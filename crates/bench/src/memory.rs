@@ -141,11 +141,9 @@ fn measure(args: &MemoryArgs, pids: &[u32]) -> Result<MemoryMeasurement> {
 
     let mut fleet = Fleet::new(target, args.session_timeout_ms)?;
     open(&mut fleet, args.sessions)?;
-    live(&mut fleet, args.settle)?;
-    let with_sessions = resident(args, pids)?;
+    let with_sessions = settled(&mut fleet, args, pids)?;
     watch(&mut fleet, args, &shape)?;
-    live(&mut fleet, args.settle)?;
-    let with_watches = resident(args, pids)?;
+    let with_watches = settled(&mut fleet, args, pids)?;
     fleet.close()?;
     rest(args.settle);
     let closed = resident(args, pids)?;
@@ -178,12 +176,18 @@ fn rest(settle: Duration) {
     std::thread::sleep(settle);
 }
 
-fn live(fleet: &mut Fleet, settle: Duration) -> Result<()> {
-    let end = Instant::now() + settle;
-    while Instant::now() < end {
-        fleet.keep_alive()?;
-    }
-    Ok(())
+/// Waits, and then reads the memory. The sessions stay alive, because `--collect` can take longer than their timeout.
+fn settled(fleet: &mut Fleet, args: &MemoryArgs, pids: &[u32]) -> Result<u64> {
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(|| {
+            rest(args.settle);
+            resident(args, pids)
+        });
+        while !reading.is_finished() {
+            fleet.keep_alive()?;
+        }
+        reading.join().expect("the reading does not panic")
+    })
 }
 
 /// Returns the total resident memory of the servers in KiB, or the value printed by `--collect`.
@@ -329,6 +333,27 @@ mod tests {
             assert!(server.znodes().is_empty(), "{:?}", server.znodes());
             server.take_watched();
         }
+    }
+
+    #[test]
+    fn sessions_send_heartbeats_while_the_collect_command_runs() {
+        let (server, dir) = (FakeServer::start(Fault::Nothing), tempfile::tempdir().unwrap());
+        let heard = dir.path().join("heard");
+        let collect = format!(
+            "for _ in $(seq 600); do [ -e '{}' ] && echo 1024 && exit; sleep 0.1; done; exit 1",
+            heard.display()
+        );
+        let line = ["bench", "--settle", "0", "--server", &server.address, "--collect", &collect];
+        let args = Program::parse_from(line).memory;
+        let mut fleet = Fleet::new(&args.target.target(), 300).unwrap();
+        open(&mut fleet, 1).unwrap();
+        std::thread::spawn(move || {
+            while server.pings() < 2 {
+                rest(Duration::from_millis(10));
+            }
+            std::fs::write(heard, "").unwrap();
+        });
+        assert_eq!(settled(&mut fleet, &args, &[]).unwrap(), 1);
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod ensemble_failover;
 mod exactly_once;
 mod gate;
 mod history;
+mod io_threads;
 mod kill;
 mod leader;
 mod linearizable;

@@ -9,7 +9,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{Receiver, Sender};
 
 use mio::Waker;
 
@@ -35,6 +35,8 @@ impl Owners {
     /// Only processes that run one of `programs` are candidates.
     #[cfg(target_os = "linux")]
     pub(super) fn start(programs: Vec<String>, waker: Arc<Waker>) -> io::Result<Owners> {
+        use std::sync::mpsc;
+
         linux::check_support()?;
         let ((queries, pending), (sender, answers)) = (mpsc::channel::<Query>(), mpsc::channel());
         std::thread::Builder::new().name("ostler-owners".to_owned()).spawn(move || {

@@ -1,6 +1,5 @@
 //! The servers of `ostler dev` as a library, for a command that stands between them and their clients.
 
-use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -20,8 +19,6 @@ pub struct Ensemble {
     supervisor: Supervisor,
     addresses: Vec<String>,
     super_user: Option<String>,
-    /// Keeps other ensembles from choosing the ports while the servers are down (`ports::is_free`).
-    _reservations: Vec<UdpSocket>,
 }
 
 impl Ensemble {
@@ -29,16 +26,10 @@ impl Ensemble {
     pub fn create(dir: &Path, servers: u8, settings: Vec<Setting>) -> Result<Ensemble, EnsembleError> {
         let args = DevArgs { servers: Some(servers), settings, ..DevArgs::default() };
         let plan = Plan::unlisted(dir, &args).map_err(EnsembleError)?;
-        let ports = plan
-            .members
-            .iter()
-            .flat_map(|member| [member.client_port, member.quorum_port, member.election_port]);
-        let _reservations =
-            ports.filter_map(|port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()).collect();
         let addresses = plan.members.iter().map(Member::client_address).collect();
         let super_user = crate::auth_file::identity(Some(&plan.super_file())).ok().flatten();
         let supervisor = SignalEvents::new().and_then(|signals| Supervisor::new(plan, &args, true, signals));
-        Ok(Ensemble { supervisor: supervisor.map_err(EnsembleError)?, addresses, super_user, _reservations })
+        Ok(Ensemble { supervisor: supervisor.map_err(EnsembleError)?, addresses, super_user })
     }
 
     /// Starts all servers and waits until they serve. Breaks with the number of a signal that arrives first.

@@ -274,12 +274,12 @@ fn new_members(args: &DevArgs) -> Result<Vec<Member>> {
     let count = usize::from(voters + args.observers.unwrap_or(0));
     let ports = match args.base_port {
         Some(base) => ports::from_base(base, 3 * count)?,
-        None => ports::any(3 * count)?,
+        None => ports::any(3 * count, &[])?,
     };
     let is_decided = |set: &Setting| set.is("admin.enableServer") || set.is("admin.serverPort");
     let admin_ports = match args.settings.iter().any(is_decided) {
         true => Vec::new(),
-        false => ports::others(count, &ports)?,
+        false => ports::any(count, &ports)?,
     };
     let member = |index: usize| Member {
         id: index as u8 + 1,

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 
 use super::{DevError, Result};
 
@@ -11,6 +12,10 @@ const FIRST: u16 = 10_240;
 /// End of the search range: the default start of Linux's ephemeral ports. An outgoing connection could take such a port
 /// while its server is down.
 const USUAL_EPHEMERAL: u16 = 32_768;
+
+/// A bound UDP port reserves the TCP port of the same number against other ensembles, also while its server is not listening. A
+/// process runs one ensemble, so the reservations last until it exits.
+static RESERVATIONS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 
 /// Returns `count` consecutive ports starting at `base`, if all are free.
 pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
@@ -22,25 +27,18 @@ pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
     Ok((base..=last).collect())
 }
 
-/// Returns `count` free ports. The search starts at a random port, so that ensembles starting concurrently do not
-/// collide.
-pub(super) fn any(count: usize) -> Result<Vec<u16>> {
+/// Reserves `count` free ports that are not in `taken`. The search starts at a random port.
+pub(super) fn any(count: usize, taken: &[u16]) -> Result<Vec<u16>> {
     let end =
         ephemeral().filter(|&end| usize::from(end) > usize::from(FIRST) + 1_000).unwrap_or(USUAL_EPHEMERAL);
     let range = end - FIRST;
     let start = (RandomState::new().build_hasher().finish() % u64::from(range)) as u16;
     let around = (0..range).map(|step| FIRST + (start + step) % range);
-    let free: Vec<u16> = around.filter(|&port| is_free(port)).take(count).collect();
+    let free: Vec<u16> = around.filter(|&port| !taken.contains(&port) && reserve(port)).take(count).collect();
     if free.len() < count {
         return Err(DevError::NoPorts { wanted: count, first: FIRST, last: end - 1 });
     }
     Ok(free)
-}
-
-/// Returns `count` free ports that are not in `taken`.
-pub(super) fn others(count: usize, taken: &[u16]) -> Result<Vec<u16>> {
-    let free = any(count + taken.len())?;
-    Ok(free.into_iter().filter(|port| !taken.contains(port)).take(count).collect())
 }
 
 /// Returns the start of Linux's ephemeral port range.
@@ -49,11 +47,15 @@ fn ephemeral() -> Option<u16> {
     text.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// A port that is bound for UDP counts as taken: tests reserve the TCP ports of stopped servers that way.
-fn is_free(port: u16) -> bool {
-    let is_reserved =
-        UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-    !is_reserved && try_listen(port).is_ok()
+/// Returns whether the port was free. The reservation comes first, because a probe could make another ensemble's server fail to bind.
+fn reserve(port: u16) -> bool {
+    let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
+    let is_reserved = reservation.as_ref().is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    let is_free = !is_reserved && try_listen(port).is_ok();
+    if is_free {
+        RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner).extend(reservation);
+    }
+    is_free
 }
 
 fn try_listen(port: u16) -> std::io::Result<()> {
@@ -66,7 +68,7 @@ mod tests {
 
     #[test]
     fn ports_are_free_and_different() {
-        let mut ports = any(30).unwrap();
+        let mut ports = any(30, &[]).unwrap();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 30);
@@ -76,14 +78,18 @@ mod tests {
     #[test]
     fn a_reserved_port_is_not_free() {
         let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        assert!(!is_free(reservation.local_addr().unwrap().port()));
+        assert!(!reserve(reservation.local_addr().unwrap().port()));
     }
 
     #[test]
-    fn other_ports_are_others() {
-        let taken = any(10).unwrap();
-        let others = others(10, &taken).unwrap();
-        assert!(others.len() == 10 && others.iter().all(|port| !taken.contains(port)));
+    fn a_chosen_port_is_reserved_before_its_server_listens() {
+        assert!(!any(10, &[]).unwrap().into_iter().any(reserve));
+    }
+
+    #[test]
+    fn taken_ports_are_not_chosen() {
+        let even: Vec<u16> = (FIRST..u16::MAX).step_by(2).collect();
+        assert!(any(10, &even).unwrap().iter().all(|port| port % 2 == 1));
     }
 
     #[test]

@@ -533,9 +533,10 @@ mod tests {
 
     #[test]
     fn unreachable_server_is_an_error() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        drop(listener);
+        // A closed listener's port could be reused, or stay open in a child process of another test.
+        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+        socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        let address = socket.local_addr().unwrap().as_socket().unwrap().to_string();
         let outcome = Fleet::new(&address.as_str().into(), 1000).unwrap().open(1);
         assert!(matches!(outcome, Err(BenchError::Connect { .. })), "{outcome:?}");
     }

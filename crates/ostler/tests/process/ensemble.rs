@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -31,6 +31,8 @@ pub struct Member {
     child: Option<Child>,
     /// The `unshare` option that gives the server a temporary file system of a few MiB, if it uses one.
     small_disk: Option<&'static str>,
+    /// Keeps other tests from choosing the ports while the server is down, as `ostler_testkit::ports` does.
+    _reservations: Vec<UdpSocket>,
 }
 
 /// Configures `servers` servers in `dir`, with empty data directories.
@@ -57,6 +59,10 @@ fn plan(dir: &Path, servers: u8, settings: &[&str]) -> Vec<Member> {
             log_file: home.join("server.log"),
             child: None,
             small_disk: None,
+            _reservations: ["client_port", "quorum_port", "election_port", "admin_port"]
+                .iter()
+                .filter_map(|key| UdpSocket::bind(format!("127.0.0.1:{}", value[key].as_u64()?)).ok())
+                .collect(),
         };
         member.wipe();
         let _ = fs::remove_file(&member.log_file);

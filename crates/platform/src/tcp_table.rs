@@ -119,6 +119,14 @@ mod tests {
     }
 
     #[test]
+    fn listeners_match_by_address_and_port() {
+        let locals = ["127.0.0.1:2181", "0.0.0.0:2181", "[::]:2181", "1.1.1.1:2181", "127.0.0.1:2182"];
+        let target = "127.0.0.1:2181".parse().unwrap();
+        let accepted = locals.map(|local| accepting(&[TcpSocket::listening(local, 0)], target).is_some());
+        assert_eq!(accepted, [true, true, true, false, false]);
+    }
+
+    #[test]
     fn the_most_specific_listener_accepts() {
         let listeners = [("[::]:2181", 1), ("0.0.0.0:2181", 2), ("127.0.0.2:2181", 3)]
             .map(|(address, uid)| TcpSocket::listening(address, uid));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-use super::{TcpSocket, TcpState};
+use super::{TcpSocket, TcpState, canonical};
 
 pub(super) fn sockets(states: &[TcpState]) -> Vec<TcpSocket> {
     let tables =
@@ -28,7 +28,7 @@ fn address(text: &str) -> Option<SocketAddr> {
     let bytes = (0..words.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
     let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
     let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from)).ok()?;
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+    Some(canonical(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
 }
 
 #[cfg(test)]

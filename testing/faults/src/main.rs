@@ -7,7 +7,6 @@ mod disk_faults;
 mod ensemble;
 mod fault;
 mod isolation;
-mod load;
 mod network;
 mod preload;
 mod proxy;

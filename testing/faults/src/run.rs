@@ -10,11 +10,11 @@ use clap::ValueEnum as _;
 use crate::args::Arguments;
 use crate::ensemble::{Ensemble, RECOVERY_TIMEOUT};
 use crate::fault::{self, ActiveFault, Capabilities, FaultTarget, Kind};
-use crate::load::{Load, RoundProgress};
 use crate::preload::Library;
 use crate::report::Report;
 use crate::session_proxy::SessionProxy;
 use crate::timeline::Timeline;
+use crate::workload::round::{Load, RoundProgress};
 use crate::{Failure, Result, isolation};
 
 /// Timeout for checking a round.

@@ -5,6 +5,7 @@ pub mod lock;
 pub mod membership;
 pub mod queue;
 pub mod register;
+pub mod round;
 pub mod set;
 pub mod watch;
 

@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: 90
     container:
       image: rust:1.95-bookworm
-      # The step `faults` creates network namespaces.
+      # The step `faults` creates network namespaces and tun devices.
       options: --privileged
     strategy:
       fail-fast: false

@@ -3,13 +3,12 @@
 
 use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::ensemble::{Ensemble, RECOVERY_TIMEOUT};
-use crate::fault::Kind;
-use crate::server::{POLL_INTERVAL, Server, flip};
+use crate::server::{POLL_INTERVAL, Server, flip, srvr};
 use crate::{Failure, Result};
 
 /// Exit status of a server that cannot write its log, or that has an unusable data directory and no peers to resync
@@ -21,6 +20,18 @@ const FAILURE: i32 = 1;
 const WRITE_FAILURE_MESSAGE: &str = "the log cannot be made durable";
 /// Log message of a server that resyncs all data from its peers.
 const RESYNC_MESSAGE: &str = "the data of this server cannot be used";
+
+/// Waits until a server replies on its client port. Before that, it handles neither SIGTERM nor a failed write as it does later.
+pub fn wait_for_start(server: &Server) -> Result<()> {
+    let started = Instant::now();
+    while let Err(error) = srvr(server.address, Duration::from_secs(5)) {
+        if started.elapsed() > RECOVERY_TIMEOUT {
+            return Err(broken(server, &format!("does not reply ({error})")));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
 
 /// Terminates a server whose disk is read-only, unless it has already exited, as it must when a log write fails.
 pub fn stop_on_read_only_disk(server: &mut Server) -> Result<()> {
@@ -127,12 +138,13 @@ pub fn restore(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
 /// the server's log is shorter.
 pub fn lose_writes(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Result<()> {
     let term = newest_term(&ensemble.servers[at]);
-    ensemble.servers[at].control()?.begin(Kind::LostWrites, rng)?;
+    ensemble.servers[at].control()?.lose_writes(true)?;
     let waited = wait_for_writes(&ensemble.servers[at], rng.u64(10..500));
     ensemble.servers[at].kill()?;
-    let has_lost = ensemble.servers[at].control()?.end()?;
+    let control = ensemble.servers[at].control()?;
+    control.lose_writes(false)?;
     waited?;
-    if !has_lost {
+    if !control.take_affected()? {
         return Err(Failure::Run("preload.c does not intercept the server's log writes".into()));
     }
     start_behind(ensemble, at, term)

@@ -1,4 +1,4 @@
-//! One network namespace per server, joined by a bridge to this program and its clients, with link faults.
+//! One network namespace per server, joined by a bridge to this program and its clients.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -11,15 +11,10 @@ use crate::isolation::run;
 /// The servers' network, contained in this process's private namespace.
 #[derive(Debug)]
 pub struct Network {
-    servers: u8,
     /// Links that are down, by server.
     down: BTreeSet<u8>,
-    /// Directions in which all packets are dropped.
-    cut: BTreeSet<(u8, u8)>,
 }
 
-/// An unassigned MAC address. The bridge silently drops packets sent to it.
-const BLACKHOLE_MAC: &str = "02:00:00:00:00:ff";
 const PREFIX: &str = "10.77.0";
 
 impl Network {
@@ -39,7 +34,7 @@ impl Network {
             run("ip", &["-n", &name, "link", "set", "eth0", "up"])?;
             run("ip", &["-n", &name, "link", "set", "lo", "up"])?;
         }
-        Ok(Network { servers, down: BTreeSet::new(), cut: BTreeSet::new() })
+        Ok(Network { down: BTreeSet::new() })
     }
 
     /// Returns a command prefix that executes a program in a server's namespace, without forking.
@@ -49,49 +44,18 @@ impl Network {
         command
     }
 
-    /// Disconnects a server from all servers and clients.
+    /// Disconnects a server from the bridge.
     pub fn unplug(&mut self, server: u8) -> Result<()> {
         self.down.insert(server);
         run("ip", &["link", "set", &link(server), "down"])
     }
 
-    /// Drops all packets from `from` to `to`. The reverse direction and client traffic are unaffected.
-    pub fn cut(&mut self, from: u8, to: u8) -> Result<()> {
-        self.cut.insert((from, to));
-        let (name, to) = (namespace(from), address(to));
-        run(
-            "ip",
-            &[
-                "-n",
-                &name,
-                "neighbour",
-                "replace",
-                &to,
-                "lladdr",
-                BLACKHOLE_MAC,
-                "nud",
-                "permanent",
-                "dev",
-                "eth0",
-            ],
-        )
-    }
-
-    /// Heals all network faults.
+    /// Connects all servers to the bridge again.
     pub fn heal(&mut self) -> Result<()> {
         while let Some(server) = self.down.pop_first() {
             run("ip", &["link", "set", &link(server), "up"])?;
         }
-        while let Some((from, to)) = self.cut.pop_first() {
-            let (name, to) = (namespace(from), address(to));
-            run("ip", &["-n", &name, "neighbour", "delete", &to, "dev", "eth0"])?;
-        }
         Ok(())
-    }
-
-    /// Returns all servers except `server`.
-    pub fn others(&self, server: u8) -> impl Iterator<Item = u8> + use<> {
-        (1..=self.servers).filter(move |other| *other != server)
     }
 }
 

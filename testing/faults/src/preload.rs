@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::fault::Kind;
 use crate::{Failure, Result};
 
 /// The library, built for this run.
@@ -94,8 +93,6 @@ pub struct Control {
 
 /// Sync delay that outlasts any fault, to simulate a hung disk.
 const HANGS_MS: i64 = 3_600_000;
-const MINUTE_MS: i64 = 60_000;
-const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 impl Control {
     /// Returns the environment variables that put a process under this control.
@@ -103,38 +100,19 @@ impl Control {
         [("LD_PRELOAD", &self.library), ("OSTLER_FAULTS_CONTROL", &self.path)]
     }
 
-    /// Injects a disk or clock fault and returns details for the timeline.
-    pub fn begin(&self, kind: Kind, rng: &mut fastrand::Rng) -> Result<String> {
-        self.set(Field::Met, 0)?;
-        let back = |rng: &mut fastrand::Rng| -rng.i64(MINUTE_MS..30 * DAY_MS);
-        let ahead = |rng: &mut fastrand::Rng| rng.i64(DAY_MS..20 * 365 * DAY_MS);
-        let clock = match kind {
-            Kind::SlowDisk => {
-                let ms = if rng.bool() { rng.i64(5..500) } else { HANGS_MS };
-                self.set(Field::SyncMs, ms)?;
-                return Ok(if ms == HANGS_MS {
-                    ", every sync hangs".into()
-                } else {
-                    format!(", each sync takes {ms} ms more")
-                });
-            }
-            Kind::ReadOnly => {
-                self.set(Field::ReadOnly, 1)?;
-                return Ok(String::new());
-            }
-            Kind::LostWrites => {
-                self.set(Field::Loses, 1)?;
-                return Ok(String::new());
-            }
-            Kind::ClockBack => back(rng),
-            Kind::ClockAhead => ahead(rng),
-            Kind::ClockJump if rng.bool() => back(rng),
-            Kind::ClockJump => ahead(rng),
-            _ => unreachable!("not a disk or clock fault"),
-        };
-        self.set(Field::ClockMs, clock)?;
-        let where_to = if clock < 0 { "back" } else { "ahead" };
-        Ok(format!(", {:.1} days {where_to}", clock.abs() as f64 / DAY_MS as f64))
+    /// Sets the offset of the wall clock.
+    pub fn shift_clock(&self, milliseconds: i64) -> Result<()> {
+        self.set(Field::ClockMs, milliseconds)
+    }
+
+    /// Makes all writes fail, as on a file system that is read-only after a disk error.
+    pub fn refuse_writes(&self, refuses: bool) -> Result<()> {
+        self.set(Field::ReadOnly, refuses.into())
+    }
+
+    /// Acknowledges writes to the log and discards them.
+    pub fn lose_writes(&self, loses: bool) -> Result<()> {
+        self.set(Field::Loses, loses.into())
     }
 
     /// Sets the time that every sync takes, including those in progress.
@@ -147,12 +125,10 @@ impl Control {
         self.set(Field::OnlyHost, server.map_or(0, i64::from))
     }
 
-    /// Heals the fault. Returns whether it affected any call.
-    pub fn end(&self) -> Result<bool> {
-        for field in [Field::ClockMs, Field::SyncMs, Field::ReadOnly, Field::Loses] {
-            self.set(field, 0)?;
-        }
-        self.get(Field::Met).map(|met| met > 0).map_err(Failure::Run)
+    /// Returns whether a disk or clock fault has affected a call since this function was last called.
+    pub fn take_affected(&self) -> Result<bool> {
+        let calls = self.get(Field::Met).map_err(Failure::Run)?;
+        self.set(Field::Met, 0).map(|()| calls > 0)
     }
 
     fn set(&self, field: Field, value: i64) -> Result<()> {
@@ -172,32 +148,40 @@ mod tests {
     use super::*;
 
     /// Runs a system program under a fault. Returns its output on success, and whether the fault affected it.
-    fn under(kind: Kind, program: &str, arguments: &[&str]) -> (Option<String>, bool) {
+    fn under(
+        fault: impl Fn(&Control) -> Result<()>,
+        program: &str,
+        arguments: &[&str],
+    ) -> (Option<String>, bool) {
         let library = Library::build(Path::new(program)).unwrap();
         let control = library.control("test").unwrap();
-        control.begin(kind, &mut fastrand::Rng::with_seed(1)).unwrap();
+        fault(&control).unwrap();
         let output = Command::new(program).args(arguments).envs(control.environment()).output().unwrap();
         let said = output.status.success().then(|| String::from_utf8(output.stdout).unwrap());
-        (said, control.end().unwrap())
+        (said, control.take_affected().unwrap())
     }
 
     #[test]
     fn a_process_has_the_clock_that_it_is_given() {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-        let convert_error = |kind| {
-            let (said, met) = under(kind, "date", &["+%s"]);
+        let shifted = |seconds: i64| {
+            let (said, met) = under(|control| control.shift_clock(seconds * 1_000), "date", &["+%s"]);
             assert!(met);
             said.unwrap().trim().parse::<u64>().unwrap()
         };
-        assert!(convert_error(Kind::ClockBack) < now);
-        assert!(convert_error(Kind::ClockAhead) >= now + DAY_MS as u64 / 1_000);
+        assert!(shifted(-86_400) < now);
+        assert!(shifted(86_400) >= now + 86_400);
     }
 
     #[test]
     fn a_process_cannot_write_to_a_disk_that_is_read_only() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let to = format!("of={}", file.path().display());
-        let (said, met) = under(Kind::ReadOnly, "dd", &["if=/dev/zero", &to, "count=1", "conv=fsync"]);
+        let (said, met) = under(
+            |control| control.refuse_writes(true),
+            "dd",
+            &["if=/dev/zero", &to, "count=1", "conv=fsync"],
+        );
         assert_eq!((said, met), (None, true));
     }
 }

@@ -26,7 +26,7 @@ pub struct RoundContext {
 }
 
 /// Counts of request and session outcomes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Counts {
     pub answered: u64,
     pub refused: u64,
@@ -34,17 +34,6 @@ pub struct Counts {
     pub sessions: u64,
     pub moves: u64,
     pub expired: u64,
-}
-
-impl Counts {
-    pub fn add(&mut self, more: Counts) {
-        self.answered += more.answered;
-        self.refused += more.refused;
-        self.unknown += more.unknown;
-        self.sessions += more.sessions;
-        self.moves += more.moves;
-        self.expired += more.expired;
-    }
 }
 
 impl RoundContext {

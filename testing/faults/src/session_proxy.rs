@@ -9,8 +9,6 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use serde::Serialize;
-
 use crate::{Failure, Result};
 
 /// Timeout for reading the metrics on a busy machine.
@@ -25,7 +23,6 @@ pub struct SessionProxy {
 }
 
 /// The proxy's counters that are not zero, by reason.
-#[derive(Clone, Debug, Default, Serialize)]
 pub struct ProxyCounts {
     pub moves: BTreeMap<String, u64>,
     pub closes: BTreeMap<String, u64>,

@@ -10,21 +10,12 @@ use std::time::Duration;
 use ostler_types::{CreateMode, ErrorCode, EventType, SessionId, Stat, Zxid};
 
 /// A client implementation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// Ostler's client.
+    /// Ostler's client, which shares its codec with the servers
     Own,
-    /// The crate `zookeeper-client`.
+    /// The crate `zookeeper-client`, which reconnects and registers watches again by itself
     Stock,
-}
-
-impl std::fmt::Display for Kind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Kind::Own => "own",
-            Kind::Stock => "stock",
-        })
-    }
 }
 
 /// The reason a request has no result.

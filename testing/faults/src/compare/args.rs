@@ -1,4 +1,4 @@
-//! Command-line arguments of the comparison.
+//! Command-line arguments that select plans and systems.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -9,22 +9,28 @@ use super::plan::{Options, System};
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 pub struct Arguments {
-    /// Named cases to run, or `all`. Without cases and seeds, the options describe a single run
+    /// Named cases to run, or `all`. Without cases, seeds and mixes, the options describe a single run
     #[arg(value_name = "CASE")]
     pub cases: Vec<String>,
     /// Run the plan of a seed, or of each seed from FIRST up to and excluding END
     #[arg(long, value_name = "N|FIRST..END", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
+    /// Run the mix of a seed, or of each seed in a range: all workloads under every kind of fault, in several plans of at most
+    /// --seconds [default: 20]. Odd seeds aim at the leader, and even seeds at followers
+    #[arg(long, value_name = "N|FIRST..END", value_parser = seeds)]
+    pub mixes: Option<Range<u64>>,
+    /// Let mixes include the faults that need namespaces: those of links, and full disks
+    #[arg(long, requires = "mixes")]
+    pub netns: bool,
+    /// Restrict mixes to these kinds of conditions
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', requires = "mixes")]
+    pub faults: Vec<String>,
     /// Print the plans instead of running them
     #[arg(long, conflicts_with = "json")]
     pub list: bool,
     /// Systems to run. Ostler is compared with ZooKeeper, and proxied with Ostler, if both are selected
-    #[arg(
-        long,
-        value_name = "SYSTEM,...",
-        value_delimiter = ',',
-        default_value = "zookeeper,ostler,proxied"
-    )]
+    /// [default: all with --zookeeper, otherwise ostler]
+    #[arg(long, value_name = "SYSTEM,...", value_delimiter = ',')]
     pub systems: Vec<System>,
     /// Number of runs at a time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
@@ -32,7 +38,7 @@ pub struct Arguments {
     /// Number of repetitions in which a finding must recur to fail a run. A violated guarantee fails at once
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub confirm: u8,
-    /// Start no new run after this time
+    /// Stop before a run that would outlast this time at the pace of the previous one
     #[arg(long, value_name = "SECONDS", value_parser = crate::args::seconds)]
     pub at_most: Option<Duration>,
     /// Server binary [default: `ostler` in the directory of this program]
@@ -50,7 +56,7 @@ pub struct Arguments {
     /// Print the report of each run as a line of JSON
     #[arg(long)]
     pub json: bool,
-    #[command(flatten, next_help_heading = "Plan (also modifies cases and seeds)")]
+    #[command(flatten, next_help_heading = "Plan (also modifies cases, seeds and mixes)")]
     pub plan: Options,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::links::Quality;
-use super::parameters::{Parameters, Parsed, bytes, duration, percent};
+use super::parameters::{Parameters, Parsed, bytes, count, duration, percent};
 
 #[derive(Clone, Debug)]
 pub struct Condition {
@@ -34,6 +34,57 @@ pub enum Fault {
     Cpu(f64),
     Down,
     Dns,
+    /// Packets to or from a number of the other servers are lost.
+    Partition {
+        inbound: bool,
+        outbound: bool,
+        peers: u32,
+    },
+    /// The connections to other servers fall silent, and new ones work. The server may restart unnoticed by its peers.
+    HalfOpen {
+        restart: bool,
+    },
+    /// An outage that includes the clients.
+    Unplug,
+    /// The offset of the wall clock in milliseconds.
+    Clock(i64),
+    Stop,
+    ReadOnlyDisk,
+    /// The server is removed from the ensemble, and added at the end.
+    Reconfig,
+    Data(Damage),
+}
+
+/// A loss of data, followed by its remedy. See `disk_faults`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Damage {
+    Corrupt,
+    Wipe,
+    Restore,
+    LostWrites,
+    /// All servers return to old copies. The checkers must detect this.
+    Forget,
+}
+
+impl Fault {
+    pub fn is_network(self) -> bool {
+        use Fault::*;
+        matches!(self, Link(_) | Outage | Partition { .. } | HalfOpen { .. } | Unplug)
+    }
+
+    /// Whether the fault acts on the calls that `preload.c` intercepts, other than name lookups.
+    pub fn is_preloaded(self) -> bool {
+        use Fault::*;
+        matches!(
+            self,
+            SlowDisk(_) | DecayingDisk(_) | StalledDisk | ReadOnlyDisk | Clock(_) | Data(Damage::LostWrites)
+        )
+    }
+
+    /// Whether all servers must be free of other faults: the others must have all data, or be a majority without this one.
+    pub fn is_exclusive(self) -> bool {
+        matches!(self, Fault::Reconfig | Fault::Data(_))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -46,15 +97,56 @@ pub enum Target {
     Others,
     /// The largest minority that includes the leader of the calm phase.
     Minority,
+    /// A random majority.
+    Majority,
     All,
+    /// The current leader, or a random server if the leader has another fault.
+    FreeLeader,
+    /// A random server that has no other fault, and is not the current leader if possible.
+    FreeFollower,
+}
+
+impl Target {
+    pub fn is_single(self) -> bool {
+        matches!(self, Target::Leader | Target::Follower | Target::FreeLeader | Target::FreeFollower)
+    }
 }
 
 impl Condition {
     /// Returns the elapsed fraction of the occurrence that is active at `now`, in a fault phase of `length`.
     pub fn progress(&self, now: Duration, length: Duration) -> Option<f64> {
-        let since = now.checked_sub(self.at).filter(|_| now < length)?.as_secs_f64();
-        let since = self.every.map_or(since, |every| since % every.as_secs_f64());
-        Some(since / self.lasts.unwrap_or(length - self.at).as_secs_f64()).filter(|&part| part < 1.0)
+        let since = self.since_start(now).filter(|_| now < length)?;
+        Some(since.div_duration_f64(self.lasts.unwrap_or(length - self.at))).filter(|&part| part < 1.0)
+    }
+
+    /// Returns the first start of an occurrence after `now`.
+    pub fn next_start(&self, now: Duration) -> Option<Duration> {
+        self.since_start(now).map_or(Some(self.at), |since| Some(now - since + self.every?))
+    }
+
+    fn since_start(&self, now: Duration) -> Option<Duration> {
+        let since = now.checked_sub(self.at)?;
+        Some(
+            self.every
+                .map_or(since, |every| Duration::from_nanos((since.as_nanos() % every.as_nanos()) as u64)),
+        )
+    }
+
+    /// Returns the end of the last occurrence, or `Duration::MAX` if only the end of the fault phase limits it.
+    pub fn end(&self) -> Duration {
+        self.lasts.filter(|_| self.every.is_none()).map_or(Duration::MAX, |lasts| self.at + lasts)
+    }
+
+    pub fn least_servers(&self) -> u8 {
+        match (self.fault, self.on) {
+            (Fault::Reconfig | Fault::Data(Damage::Wipe | Damage::Restore | Damage::LostWrites), _) => 3,
+            (_, Target::Minority | Target::Majority) => 3,
+            (Fault::Unplug, Target::Leader | Target::FreeLeader | Target::All) => 1,
+            (fault, Target::Leader | Target::FreeLeader | Target::All) => {
+                1 + u8::from(fault.is_network() || fault == Fault::Dns)
+            }
+            _ => 2,
+        }
     }
 
     pub fn occurrences(&self, length: Duration) -> u64 {
@@ -74,6 +166,7 @@ impl FromStr for Condition {
             "full-disk" => Fault::FullDisk,
             "link" => Fault::Link(Quality {
                 round_trip: parameters.optional("rtt", duration)?.unwrap_or_default(),
+                jitter: parameters.optional("jitter", duration)?.unwrap_or_default(),
                 loss: parameters.optional("loss", percent)?.unwrap_or_default(),
                 rate: parameters.optional("rate", bytes)?,
             }),
@@ -82,11 +175,55 @@ impl FromStr for Condition {
             "cpu" => Fault::Cpu(parameters.required("share", percent)?),
             "down" => Fault::Down,
             "dns" => Fault::Dns,
+            "partition" => {
+                let directions = |text: &str| match text {
+                    "in" | "out" | "both" => Ok((text != "out", text != "in")),
+                    _ => Err("expected in, out or both".into()),
+                };
+                let (inbound, outbound) = parameters.optional("drop", directions)?.unwrap_or((true, true));
+                Fault::Partition {
+                    inbound,
+                    outbound,
+                    peers: parameters.optional("peers", count)?.unwrap_or(u32::MAX),
+                }
+            }
+            "half-open" => Fault::HalfOpen { restart: false },
+            "silent-restart" => Fault::HalfOpen { restart: true },
+            "unplug" => Fault::Unplug,
+            "clock-ahead" => Fault::Clock(parameters.required("by", duration)?.as_millis() as i64),
+            "clock-back" => Fault::Clock(-(parameters.required("by", duration)?.as_millis() as i64)),
+            "stop" => Fault::Stop,
+            "read-only-disk" => Fault::ReadOnlyDisk,
+            "reconfig" => Fault::Reconfig,
+            "corrupt" => Fault::Data(Damage::Corrupt),
+            "wipe" => Fault::Data(Damage::Wipe),
+            "restore" => Fault::Data(Damage::Restore),
+            "lost-writes" => Fault::Data(Damage::LostWrites),
+            "forget" => Fault::Data(Damage::Forget),
             _ => return Err(format!("unknown condition `{kind}`; see --help")),
         };
-        let on = parameters.optional("on", |text| Target::from_str(text, false))?.unwrap_or(Target::All);
+        let mut target = |default| {
+            parameters.optional("on", |text| Target::from_str(text, false)).map(|on| on.unwrap_or(default))
+        };
+        let on = match fault {
+            Fault::Data(Damage::Forget) => Target::All,
+            // Only the leader can detect these faults.
+            Fault::Data(Damage::Restore | Damage::LostWrites) => Target::FreeFollower,
+            Fault::Data(_) | Fault::Reconfig => Some(target(Target::FreeLeader)?)
+                .filter(|on| on.is_single())
+                .ok_or("on: expected one server")?,
+            Fault::Partition { .. } => Some(target(Target::Leader)?)
+                .filter(|&on| on != Target::All)
+                .ok_or("on: expected one side")?,
+            _ => target(Target::All)?,
+        };
         let at = parameters.optional("at", duration)?.unwrap_or_default();
-        let (lasts, every) = (parameters.optional("for", duration)?, parameters.optional("every", duration)?);
+        let lasts = match fault {
+            // The schedule stands still until the remedy has worked.
+            Fault::Data(_) => Some(Duration::from_millis(1)),
+            _ => parameters.optional("for", duration)?,
+        };
+        let every = parameters.optional("every", duration)?;
         if every.is_some_and(|every| lasts.is_none_or(|lasts| lasts >= every)) {
             return Err("`every` needs a shorter `for`".into());
         }
@@ -109,6 +246,8 @@ mod tests {
         let is_active = |&second: &u64| condition.progress(Duration::from_secs(second), length).is_some();
         assert_eq!((0..20).filter(is_active).collect::<Vec<_>>(), [1, 2, 5, 6, 9]);
         assert_eq!(condition.occurrences(length), 3);
+        let next = |second| condition.next_start(Duration::from_secs(second)).unwrap().as_secs();
+        assert_eq!([0, 1, 4, 5].map(next), [1, 5, 5, 9]);
     }
 
     #[test]
@@ -121,6 +260,10 @@ mod tests {
             "link",
             "link:loss=1",
             "down:on=all,on=all",
+            "wipe:on=all",
+            "wipe:for=1s",
+            "restore:on=leader",
+            "partition:on=all",
         ] {
             assert!(text.parse::<Condition>().is_err(), "{text}");
         }

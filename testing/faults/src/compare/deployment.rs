@@ -1,7 +1,9 @@
 //! Starts the servers of a trial. ZooKeeper and Ostler get the same configuration.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use ostler_testkit::ports::Ports;
 use serde::{Deserialize, Serialize};
 
 use super::condition::Fault;
@@ -13,11 +15,13 @@ use crate::network::{self, Network};
 use crate::preload::{self, Library};
 use crate::server::Server;
 use crate::timeline::Timeline;
-use crate::{Failure, Result, isolation};
+use crate::{Failure, Result, isolation, reconfig};
 
+const SETTINGS: &str = "maxClientCnxns=0\n4lw.commands.whitelist=*\nadmin.enableServer=false\n";
 /// The timing is that of ZooKeeper's `zoo_sample.cfg`. Log segments are small, so that a full disk has an effect soon.
-const SETTINGS: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\nmaxClientCnxns=0\n\
-                        4lw.commands.whitelist=*\nadmin.enableServer=false\n";
+const FOR_PROBES: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\n";
+/// Small limits, so that expiries, snapshots and segment rollovers are frequent.
+const FOR_WORKLOADS: &str = "tickTime=500\nsnapCount=2000\npreAllocSize=256\nautopurge.purgeInterval=1\n";
 /// Options for a JVM that shares a small machine, as in `compat/lib/toolchain.py`.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData";
 /// The default of `zkEnv.sh`.
@@ -38,39 +42,54 @@ impl Program {
     }
 }
 
-/// Returns when all servers serve.
+/// Returns when all servers serve. Without namespaces they use loopback ports, which stay reserved until the result is dropped.
 pub fn start(
     program: &Program,
     plan: &Plan,
     tls: Option<&Tls>,
     dir: &Path,
     timeline: &Timeline,
-) -> Result<(Ensemble, Links)> {
-    let library = Library::build(program.binary()).map_err(Failure::Run)?;
-    let network = Network::make(plan.servers)?;
-    let links = Links::make(plan.servers)?;
-    let [client, quorum, election] = PORTS;
-    let host = if plan.has(Fault::Dns) { preload::host_name } else { network::address };
-    let place = |id| format!("{}:{quorum}:{election};{}:{client}", host(id), network::address(id));
-    let places: Vec<String> = (1..=plan.servers).map(place).collect();
+) -> Result<(Ensemble, Links, Option<Ports>)> {
+    let (isolated, count) = (plan.needs_namespaces(), usize::from(plan.servers));
+    let library =
+        plan.needs_library().then(|| Library::build(program.binary())).transpose().map_err(Failure::Run)?;
+    let network = isolated.then(|| Network::make(plan.servers)).transpose()?;
+    let links = if isolated { Links::make(plan.servers)? } else { Links::default() };
+    let reserved = (!isolated).then(|| Ports::reserve(3 * count)).transpose();
+    let reserved = reserved.map_err(|error| Failure::Run(format!("no free port: {error}")))?;
+    let ports = reserved.as_ref().map_or_else(|| vec![PORTS; count], |ports| ports.as_chunks().0.to_vec());
+    let address = |id| if isolated { network::address(id) } else { Ipv4Addr::LOCALHOST.to_string() };
+    let place = |(id, [client, quorum, election]): (u8, &[u16; 3])| {
+        let host = if plan.has(Fault::Dns) { preload::host_name(id) } else { address(id) };
+        format!("{host}:{quorum}:{election};{}:{client}", address(id))
+    };
+    let places: Vec<String> = (1..).zip(&ports).map(place).collect();
 
-    let mut settings = format!("{SETTINGS}{}", tls.map_or("", |tls| &tls.settings));
+    let limits = if plan.measures() { FOR_PROBES } else { FOR_WORKLOADS };
+    let mut settings = format!("{SETTINGS}{limits}{}", tls.map_or("", |tls| &tls.settings));
     if plan.servers == 1 {
-        settings += &format!("clientPort={client}\n");
+        settings += &format!("clientPortAddress={}\nclientPort={}\n", address(1), ports[0][0]);
     } else {
+        settings += if plan.measures() { "" } else { reconfig::SETTINGS };
         settings.extend((1..).zip(&places).map(|(id, place)| format!("server.{id}={place}\n")));
     }
     settings.extend(plan.memory_mib.map(|limit| format!("ostler.memoryLimit={limit}M\n")));
+    settings.extend(plan.settings.iter().map(|line| format!("{line}\n")));
     // The disks are in memory, so one that gets filled has to be small.
     let size = if plan.has(Fault::FullDisk) { "size=64m" } else { "size=2g" };
 
     let mut servers = Vec::new();
-    for id in 1..=plan.servers {
+    for (id, [client, ..]) in (1..).zip(&ports) {
         let name = format!("server-{id}");
-        let address = format!("{}:{client}", network::address(id)).parse().expect("the address is numeric");
-        let mut server =
-            Server::new(dir.join(&name), id, address, program.binary(), true, Some(library.control(&name)?))?;
-        isolation::run("mount", &["-t", "tmpfs", "-o", size, "none", &server.data().display().to_string()])?;
+        let address = format!("{}:{client}", address(id)).parse().expect("the address is numeric");
+        let control = library.as_ref().map(|library| library.control(&name)).transpose()?;
+        let mut server = Server::new(dir.join(&name), id, address, program.binary(), isolated, control)?;
+        if isolated {
+            isolation::run(
+                "mount",
+                &["-t", "tmpfs", "-o", size, "none", &server.data().display().to_string()],
+            )?;
+        }
         server.configure(&settings)?;
         if let Program::Zookeeper { classpath } = program {
             let heap = format!("-Xmx{}m", plan.memory_mib.unwrap_or(HEAP_MIB));
@@ -80,5 +99,5 @@ pub fn start(
         }
         servers.push(server);
     }
-    Ok((Ensemble::of(servers, places, network, library, dir, timeline)?, links))
+    Ok((Ensemble::of(servers, places, network, library, dir, timeline)?, links, reserved))
 }

@@ -68,15 +68,15 @@ impl Truth<'_> {
         let all_have = |is_meant| named().all(|server| has(server, is_meant));
         let any_has =
             |is_meant| self.occurrences.iter().flat_map(|it| &it.servers).any(|&id| has(id, is_meant));
-        let is_absent: fn(Fault) -> bool = |fault| matches!(fault, Pause | Down | Outage | Link(_) | Dns);
+        let is_absent: fn(Fault) -> bool = |fault| fault.is_network() || matches!(fault, Pause | Down | Dns);
         let is_starved: fn(Fault) -> bool = |fault| matches!(fault, Cpu(_) | Pause);
         Some(match text {
-            UNREACHABLE => has(*server, |fault| matches!(fault, Pause | Down)).then_some(true)?,
+            UNREACHABLE => has(*server, |fault| matches!(fault, Pause | Down | Unplug)).then_some(true)?,
             _ if text.starts_with("writes are refused") => any_has(|fault| fault == FullDisk),
             _ if text.contains("the disk") => {
                 all_have(|fault| matches!(fault, SlowDisk(_) | DecayingDisk(_) | StalledDisk | FullDisk))
             }
-            _ if text.contains("the network between") => any_has(|fault| matches!(fault, Link(_) | Outage)),
+            _ if text.contains("the network between") => any_has(Fault::is_network),
             _ if text.contains("short of CPU time") => all_have(is_starved),
             _ if text.contains("not responding") || text.contains("cannot reach") => {
                 has(*server, is_absent) || all_have(is_absent)

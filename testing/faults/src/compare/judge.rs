@@ -212,8 +212,10 @@ impl Judge<'_> {
 
 /// Counts the occurrences of conditions that can justify an election.
 fn failures(plan: &Plan) -> u64 {
-    let failures =
-        plan.conditions.iter().filter(|c| !matches!(c.fault, Fault::Link(_) | Fault::Cpu(_) | Fault::Dns));
+    let failures = plan
+        .conditions
+        .iter()
+        .filter(|c| !matches!(c.fault, Fault::Link(_) | Fault::Cpu(_) | Fault::Dns | Fault::Clock(_)));
     failures.map(|condition| condition.occurrences(plan.length)).sum()
 }
 

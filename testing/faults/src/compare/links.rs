@@ -1,7 +1,7 @@
-//! Links between servers with delay, loss and limited bandwidth. IP packets are relayed between tun devices, so that the
+//! Links between servers with delay, loss, limited bandwidth and partitions. IP packets are relayed between tun devices, so that the
 //! kernel's TCP reacts as on a real network. Clients use the bridge and are not affected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::time::{Duration, Instant};
@@ -19,6 +19,8 @@ const MAX_QUEUE: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Quality {
     pub round_trip: Duration,
+    /// The greatest random addition to the delay in each direction. Packets stay in order.
+    pub jitter: Duration,
     /// The fraction of packets that is lost in each direction.
     pub loss: f64,
     /// Bytes per second in each direction.
@@ -26,12 +28,14 @@ pub struct Quality {
 }
 
 impl Quality {
-    pub const OUTAGE: Quality = Quality { round_trip: Duration::ZERO, loss: 1.0, rate: None };
+    pub const OUTAGE: Quality =
+        Quality { round_trip: Duration::ZERO, jitter: Duration::ZERO, loss: 1.0, rate: None };
 
     /// Returns the worse value of each property.
     pub fn worst(self, other: Quality) -> Quality {
         Quality {
             round_trip: self.round_trip.max(other.round_trip),
+            jitter: self.jitter.max(other.jitter),
             loss: self.loss.max(other.loss),
             rate: self.rate.into_iter().chain(other.rate).min(),
         }
@@ -76,6 +80,21 @@ impl Links {
         }
     }
 
+    /// Drops all packets in the directions, from one id to another, that `is_cut` selects.
+    pub fn cut(&self, is_cut: impl Fn(u8, u8) -> bool) {
+        for (&(from, to), link) in self.lock().iter_mut() {
+            link.is_cut = is_cut(from, to);
+        }
+    }
+
+    /// Drops the packets of the connections that a server has when `is_half_open` first selects it. New connections work.
+    pub fn set_half_open(&self, is_half_open: impl Fn(u8) -> bool) {
+        for (&(from, to), link) in self.lock().iter_mut() {
+            let known = link.new_connections.take().unwrap_or_default();
+            link.new_connections = (is_half_open(from) || is_half_open(to)).then_some(known);
+        }
+    }
+
     /// Returns the bytes of TCP payload that each server has received, by id.
     pub fn received(&self) -> BTreeMap<u8, u64> {
         let mut received = BTreeMap::new();
@@ -93,8 +112,9 @@ impl Links {
         let mut buffer = [0; MTU];
         let mut rng = fastrand::Rng::new();
         while let Ok(length) = source.recv(&mut buffer) {
-            let Some((to, payload)) = parse_tcp(&buffer[..length]) else { continue };
+            let Some((to, header, payload)) = parse_tcp(&buffer[..length]) else { continue };
             let arrival = self.lock().get_mut(&(from, to)).and_then(|link| {
+                link.carries(header).then_some(())?;
                 link.admit(length, Instant::now(), &mut rng).inspect(|_| link.payload += payload)
             });
             if let Some(arrival) = arrival {
@@ -109,11 +129,23 @@ impl Links {
 #[derive(Default)]
 struct Link {
     quality: Quality,
+    is_cut: bool,
+    /// While old connections are half-open: the ports of the others.
+    new_connections: Option<BTreeSet<[u8; 4]>>,
     busy_until: Option<Instant>,
     payload: u64,
 }
 
 impl Link {
+    /// Whether the connection of a TCP segment works in this direction.
+    fn carries(&mut self, header: &TcpHeader) -> bool {
+        let (ports, is_syn) = ([header[0], header[1], header[2], header[3]], header[13] & 2 != 0);
+        if let (true, Some(connections)) = (is_syn, &mut self.new_connections) {
+            connections.insert(ports);
+        }
+        !self.is_cut && self.new_connections.as_ref().is_none_or(|connections| connections.contains(&ports))
+    }
+
     /// Returns the time at which a packet arrives, or `None` if it is lost.
     fn admit(&mut self, length: usize, now: Instant, rng: &mut fastrand::Rng) -> Option<Instant> {
         let start = self.busy_until.map_or(now, |busy| busy.max(now));
@@ -123,10 +155,11 @@ impl Link {
         let sent = start
             + self.quality.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(length as u64) / rate);
         self.busy_until = Some(sent);
-        Some(sent + self.quality.round_trip / 2)
+        Some(sent + self.quality.round_trip / 2 + self.quality.jitter.mul_f64(rng.f64()))
     }
 }
 
+type TcpHeader = [u8; 20];
 type Queue = mpsc::Sender<(Instant, Vec<u8>)>;
 
 fn deliver(destination: Arc<Device>) -> Queue {
@@ -141,12 +174,12 @@ fn deliver(destination: Arc<Device>) -> Queue {
     queue
 }
 
-/// Returns the last byte of the destination and the payload length of a TCP segment in IPv4 (RFC 791, RFC 9293).
-fn parse_tcp(packet: &[u8]) -> Option<(u8, u64)> {
+/// Returns the last byte of the destination, the header and the payload length of a TCP segment in IPv4 (RFC 791, RFC 9293).
+fn parse_tcp(packet: &[u8]) -> Option<(u8, &TcpHeader, u64)> {
     let header = packet.first_chunk::<20>().filter(|header| header[0] >> 4 == 4 && header[9] == 6)?;
     let segment = packet.get(usize::from(header[0] & 15) * 4..)?;
     let payload = segment.get(usize::from(segment.get(12)? >> 4) * 4..)?;
-    Some((header[19], payload.len() as u64))
+    Some((header[19], segment.first_chunk()?, payload.len() as u64))
 }
 
 #[cfg(target_os = "linux")]
@@ -179,8 +212,30 @@ mod tests {
 
     #[test]
     fn a_narrow_link_spaces_packets_and_drops_those_beyond_its_queue() {
-        let quality = Quality { round_trip: Duration::from_millis(80), loss: 0.0, rate: Some(1_000_000) };
+        let quality =
+            Quality { round_trip: Duration::from_millis(80), rate: Some(1_000_000), ..Quality::default() };
         assert_eq!(arrivals(quality), (41..=241).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_half_open_link_carries_only_new_connections() {
+        let links = Links::default();
+        links.lock().insert((1, 2), Link::default());
+        let carries = |port: u8, flags: u8| {
+            let mut header = TcpHeader::default();
+            (header[1], header[13]) = (port, flags);
+            links.lock().get_mut(&(1, 2)).unwrap().carries(&header)
+        };
+        let (syn, ack) = (2, 16);
+        assert!(carries(1, syn));
+        links.set_half_open(|id| id == 2);
+        assert!(carries(2, syn));
+        links.set_half_open(|id| id == 2);
+        assert_eq!((carries(1, ack), carries(2, ack)), (false, true));
+        links.set_half_open(|_| false);
+        assert!(carries(1, ack));
+        links.cut(|from, _| from == 1);
+        assert!(!carries(3, syn));
     }
 
     #[test]

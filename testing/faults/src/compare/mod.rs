@@ -1,4 +1,4 @@
-//! The same run under faults on ZooKeeper, on Ostler, and on Ostler through its proxy. See `docs/internals/comparison.md`.
+//! Plans of faults, and their runs on ZooKeeper, on Ostler, and on Ostler through its proxy. See `docs/internals/comparison.md`.
 
 mod args;
 mod cases;
@@ -10,11 +10,12 @@ mod injector;
 mod judge;
 mod links;
 mod load;
+mod mixes;
 mod monitor;
 mod outcome;
 mod parameters;
-mod plan;
-mod porcupine;
+pub mod plan;
+pub mod porcupine;
 mod report;
 mod route;
 mod runner;
@@ -25,15 +26,13 @@ mod trial;
 
 use std::path::PathBuf;
 
-use crate::{Result, isolation};
+pub use self::args::Arguments;
+pub use self::runner::run;
+use crate::Result;
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Command {
-    /// Make the same run under faults on ZooKeeper, on Ostler and through the proxy, and compare the results
-    ///
-    /// Exit status: 0 if no run failed, 1 if one failed, 2 if one could not be carried out.
-    Compare(Box<args::Arguments>),
-    /// Run one plan on one system. Each trial is a process, because it needs namespaces of its own
+    /// Run one plan on one system. Each trial is a process, because it may need namespaces of its own
     #[command(hide = true)]
     Trial {
         dir: PathBuf,
@@ -46,9 +45,7 @@ impl Command {
     /// Returns whether everything passed.
     pub fn run(&self) -> Result<bool> {
         match self {
-            Command::Compare(arguments) => runner::run(arguments),
-            Command::Trial { inside: false, .. } => Err(isolation::enter()),
-            Command::Trial { inside: true, dir } => trial::main(dir).map(|()| true),
+            Command::Trial { dir, inside } => trial::main(dir, *inside).map(|()| true),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::Plan;
 use crate::workload::register::Request;
+use crate::workload::round::Round;
 
 /// Time for the JVM to load and compile the request path.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -131,6 +132,10 @@ pub struct Outcome {
     pub machine_lag_ms: f64,
     /// Connections that the proxy closed, by reason.
     pub proxy_closes: BTreeMap<String, u64>,
+    /// Sessions that the proxy moved, by reason.
+    pub proxy_moves: BTreeMap<String, u64>,
+    /// The result of the workloads, if the plan has any.
+    pub round: Round,
     /// Requests in the history that the checkers were given.
     pub checked: u64,
     /// False statements of servers, and faults that none named.

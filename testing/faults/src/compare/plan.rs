@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 
-use super::condition::{Condition, Fault, Target};
+use super::condition::{Condition, Fault};
 use super::load::{Kind, Load};
 use super::outcome::PLACEMENT;
 use super::parameters::Parsed;
+use crate::client;
+use crate::workload::Workload;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -55,17 +57,16 @@ pub enum Goal {
 
 // Changes to a plan. Clap would show a doc comment as the description of the command.
 #[derive(Clone, Debug, Parser)]
-#[command(no_binary_name = true)]
 pub struct Options {
     /// Number of servers [default: 3]
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=9))]
-    servers: Option<u8>,
+    pub servers: Option<u8>,
     /// Length of the fault phase [default: 8]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=3_600))]
-    seconds: Option<u64>,
-    /// Session timeout [default: 10]
-    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(4..=40))]
-    timeout: Option<u64>,
+    pub seconds: Option<u64>,
+    /// Session timeout: 4 to 40, or 1 to 10 with workloads [default: 10]
+    #[arg(long, value_name = "SECONDS")]
+    pub timeout: Option<u64>,
     /// Use TLS for clients and between servers
     #[arg(long)]
     tls: bool,
@@ -75,8 +76,11 @@ pub struct Options {
     /// Let a client that holds a lock die at the start of the fault phase
     #[arg(long)]
     dead_client: bool,
-    /// Add a condition: slow-disk:sync=200ms, decaying-disk:sync=2s, stalled-disk, full-disk, link:rtt=80ms,loss=1%,rate=1MB,
-    /// outage, pause, cpu:share=20%, down or dns. Each takes on=leader|follower|others|minority|all, at=1s, for=2s and every=8s
+    /// Add a condition: slow-disk:sync=200ms, decaying-disk:sync=2s, stalled-disk, full-disk,
+    /// link:rtt=80ms,jitter=5ms,loss=1%,rate=1MB, outage, partition:drop=in|out|both,peers=1, half-open, silent-restart, unplug,
+    /// pause, cpu:share=20%, down, dns, clock-ahead:by=1y or clock-back:by=2h. With workloads also stop, read-only-disk, reconfig,
+    /// corrupt, wipe, restore, lost-writes or forget. Most take on=leader|follower|others|minority|majority|all|free-leader|free-follower,
+    /// at=1s, for=2s and every=8s
     #[arg(long, value_name = "KIND:KEY=VALUE,...")]
     condition: Vec<Condition>,
     /// Add a load: values:size=1MB, multis:creates=500,size=100B or readers:clients=50,size=100kB. Each takes count=3,
@@ -86,6 +90,21 @@ pub struct Options {
     /// Add goals
     #[arg(long, value_name = "GOAL,...", value_delimiter = ',')]
     goal: Vec<Goal>,
+    /// Run workloads and their checkers in place of the clients that measure, on Ostler with short ticks and frequent snapshots
+    #[arg(long, value_name = "WORKLOAD,...", value_delimiter = ',')]
+    workload: Vec<Workload>,
+    /// Number of clients of each workload [default: 3]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..100))]
+    clients: Option<u32>,
+    /// Client library of the workloads [default: stock]
+    #[arg(long)]
+    client: Option<client::Kind>,
+    /// Seed for the requests of workloads and for the random choices of conditions [default: 0]
+    #[arg(long, value_name = "N")]
+    rng_seed: Option<u64>,
+    /// Add a setting to the configuration of each server
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +119,12 @@ pub struct Plan {
     pub conditions: Vec<Condition>,
     pub loads: Vec<Load>,
     pub goals: Vec<Goal>,
+    pub workloads: Vec<Workload>,
+    /// Number of clients of each workload.
+    pub clients: u32,
+    pub client: client::Kind,
+    pub rng_seed: u64,
+    pub settings: Vec<String>,
 }
 
 impl Plan {
@@ -114,8 +139,14 @@ impl Plan {
             conditions: Vec::new(),
             loads: Vec::new(),
             goals: Vec::new(),
+            workloads: Vec::new(),
+            clients: 3,
+            client: client::Kind::Stock,
+            rng_seed: 0,
+            settings: Vec::new(),
         };
-        default.with(&Options::try_parse_from(text.split_whitespace()).map_err(|error| error.to_string())?)
+        let words = std::iter::once("plan").chain(text.split_whitespace());
+        default.with(&Options::try_parse_from(words).map_err(|error| error.to_string())?)
     }
 
     pub fn with(mut self, options: &Options) -> Parsed<Plan> {
@@ -128,7 +159,34 @@ impl Plan {
         self.conditions.extend_from_slice(&options.condition);
         self.loads.extend_from_slice(&options.load);
         self.goals.extend_from_slice(&options.goal);
+        if !options.workload.is_empty() {
+            self.workloads.clone_from(&options.workload);
+        }
+        self.clients = options.clients.unwrap_or(self.clients);
+        self.client = options.client.unwrap_or(self.client);
+        self.rng_seed = options.rng_seed.unwrap_or(self.rng_seed);
+        self.settings.extend_from_slice(&options.set);
+        if self.measures() && (options.clients.is_some() || options.client.is_some()) {
+            return Err("--client and --clients need a --workload".into());
+        }
         self.validate().map(|()| self)
+    }
+
+    /// Whether the clients are probes, whose figures are compared, instead of workloads.
+    pub fn measures(&self) -> bool {
+        self.workloads.is_empty()
+    }
+
+    /// Whether the plan needs namespaces and tun devices. A measurement counts the bytes on links, and has its disks in memory.
+    pub fn needs_namespaces(&self) -> bool {
+        let has_network_fault = self.conditions.iter().any(|condition| condition.fault.is_network());
+        self.measures() || has_network_fault || self.has(Fault::FullDisk) || self.has(Fault::Dns)
+    }
+
+    pub fn needs_library(&self) -> bool {
+        self.measures()
+            || self.has(Fault::Dns)
+            || self.conditions.iter().any(|condition| condition.fault.is_preloaded())
     }
 
     pub fn has(&self, fault: Fault) -> bool {
@@ -150,11 +208,31 @@ impl Plan {
 
     /// Refuses conditions and goals that would have no effect.
     fn validate(&self) -> Parsed<()> {
-        for Condition { text, fault, on, at, .. } in &self.conditions {
-            let needs_peers = matches!(fault, Fault::Link(_) | Fault::Outage | Fault::Dns)
-                || !matches!(on, Target::Leader | Target::All);
-            if needs_peers && self.servers < 3 {
-                return Err(format!("{text} needs at least three servers"));
+        // Servers grant 2 to 20 ticks.
+        let timeouts = if self.measures() { 4..=40 } else { 1..=10 };
+        if !timeouts.contains(&self.timeout.as_secs()) {
+            return Err(format!("--timeout must be in {timeouts:?}"));
+        }
+        if !self.measures()
+            && (self.tls || self.dead_client || !self.loads.is_empty() || !self.goals.is_empty())
+        {
+            return Err("--workload excludes --tls, --dead-client, --load and --goal".into());
+        }
+        if self.settings.iter().any(|setting| setting.contains(char::is_whitespace)) {
+            return Err("--set takes no spaces".into());
+        }
+        for condition @ Condition { text, fault, at, .. } in &self.conditions {
+            if self.servers < condition.least_servers() {
+                return Err(format!("{text} needs at least {} servers", condition.least_servers()));
+            }
+            // These check Ostler's reaction, and take a time that the phases of a measurement do not allow for.
+            if self.measures() && (fault.is_exclusive() || matches!(fault, Fault::Stop | Fault::ReadOnlyDisk))
+            {
+                return Err(format!("{text} needs a --workload"));
+            }
+            let overlaps = |other: &&Condition| other.at < condition.end() && *at < other.end();
+            if fault.is_exclusive() && self.conditions.iter().filter(overlaps).count() > 1 {
+                return Err(format!("{text} must not overlap another condition"));
             }
             if *at >= self.length {
                 return Err(format!("{text} starts after the fault phase; raise --seconds"));
@@ -186,6 +264,20 @@ impl fmt::Display for Plan {
         f.write_str(if self.tls { " --tls" } else { "" })?;
         f.write_str(if self.dead_client { " --dead-client" } else { "" })?;
         self.memory_mib.iter().try_for_each(|limit| write!(f, " --memory {limit}"))?;
+        if !self.measures() {
+            let workloads: Vec<_> = self.workloads.iter().map(name).collect();
+            write!(
+                f,
+                " --workload {} --clients {} --client {}",
+                workloads.join(","),
+                self.clients,
+                name(&self.client)
+            )?;
+        }
+        if self.rng_seed != 0 {
+            write!(f, " --rng-seed {}", self.rng_seed)?;
+        }
+        self.settings.iter().try_for_each(|setting| write!(f, " --set {setting}"))?;
         self.conditions.iter().try_for_each(|condition| write!(f, " --condition {}", condition.text))?;
         self.loads.iter().try_for_each(|load| write!(f, " --load {}", load.text))?;
         self.goals.iter().try_for_each(|goal| write!(f, " --goal {}", name(goal)))
@@ -220,13 +312,23 @@ mod tests {
         let text = "--servers 5 --seconds 9 --timeout 6 --tls --dead-client --memory 128 \
                     --condition outage:for=2s --load values:size=1MB --goal no-election";
         assert_eq!(Plan::parse(text).unwrap().to_string(), text);
+        let text = "--servers 3 --seconds 9 --timeout 2 --workload set,lock --clients 2 --client own --rng-seed 7 \
+                    --set snapCount=50 --condition wipe";
+        assert_eq!(Plan::parse(text).unwrap().to_string(), text);
     }
 
     #[test]
     fn options_without_effect_are_refused() {
-        for text in
-            ["--servers 1 --condition outage", "--condition pause:at=8s", "--goal lock", "--goal catch-up"]
-        {
+        for text in [
+            "--servers 1 --condition outage",
+            "--condition pause:at=8s",
+            "--goal lock",
+            "--goal catch-up",
+            "--condition wipe",
+            "--client own",
+            "--workload set --goal calm",
+            "--workload set --condition wipe:at=1s --condition pause:for=2s",
+        ] {
             assert!(Plan::parse(text).is_err(), "{text}");
         }
     }

@@ -67,7 +67,7 @@ impl fmt::Display for Report {
         };
         writeln!(f, "{}: {verdict}\n  {}", self.name, self.plan)?;
         for (number, outcomes) in (1..).zip(&self.attempts) {
-            table(f, number, outcomes)?;
+            table(f, number, if self.plan.measures() { PROBE_ROWS } else { WORKLOAD_ROWS }, outcomes)?;
         }
         let mut list = |label: &str, findings: &[Finding]| {
             findings
@@ -81,11 +81,33 @@ impl fmt::Display for Report {
     }
 }
 
+/// Returns the reasons why the workloads of these runs prove too little. A single run may lack service for all its length.
+pub fn doubts(reports: &[Report]) -> Vec<String> {
+    let outcomes = reports.iter().flat_map(|report| &report.attempts).flat_map(BTreeMap::values);
+    let (mut checked, mut rounds, mut undecided) = (BTreeMap::<_, u64>::new(), 0, 0);
+    for Outcome { round, .. } in outcomes.filter(|outcome| !outcome.round.checked.is_empty()) {
+        round.checked.iter().for_each(|(workload, count)| *checked.entry(workload).or_default() += count);
+        rounds += 1;
+        undecided += round.undecided;
+    }
+    checked.retain(|_, count| *count == 0);
+    let idle = checked.keys().map(|workload| format!("{workload}: nothing was checked"));
+    idle.chain(
+        (undecided * 20 > rounds).then(|| format!("{undecided} histories in {rounds} runs were not decided")),
+    )
+    .collect()
+}
+
 /// Writes a column for each system, and omits empty rows.
-fn table(f: &mut fmt::Formatter<'_>, number: u32, outcomes: &BTreeMap<System, Outcome>) -> fmt::Result {
+fn table(
+    f: &mut fmt::Formatter<'_>,
+    number: u32,
+    figures: &[Row],
+    outcomes: &BTreeMap<System, Outcome>,
+) -> fmt::Result {
     let mut rows = vec![(format!("attempt {number}"), outcomes.keys().map(name).collect::<Vec<_>>())];
     rows.extend(
-        ROWS.iter().map(|(label, cell)| (format!("  {label}"), outcomes.values().map(cell).collect())),
+        figures.iter().map(|(label, cell)| (format!("  {label}"), outcomes.values().map(cell).collect())),
     );
     rows.retain(|(_, cells)| cells.iter().any(|cell| !cell.is_empty()));
     let width = rows.iter().flat_map(|(_, cells)| cells).map(String::len).max().unwrap_or(0);
@@ -98,7 +120,23 @@ fn table(f: &mut fmt::Formatter<'_>, number: u32, outcomes: &BTreeMap<System, Ou
 
 type Row = (&'static str, fn(&Outcome) -> String);
 
-const ROWS: &[Row] = &[
+const WORKLOAD_ROWS: &[Row] = &[
+    ("answered, refused, unknown", |o| {
+        let counts = o.round.counts;
+        format!("{}, {}, {}", counts.answered, counts.refused, counts.unknown)
+    }),
+    ("sessions opened, moved, expired", |o| {
+        let counts = o.round.counts;
+        format!("{}, {}, {}", counts.sessions, counts.moves, counts.expired)
+    }),
+    ("moved by the proxy", |o| counts(&o.proxy_moves)),
+    ("closed by the proxy", |o| counts(&o.proxy_closes)),
+    ("observations checked", |o| counts(&o.round.checked)),
+    ("histories not decided", |o| o.round.undecided.to_string()),
+    ("recovery, ms", |o| o.round.recovery.as_millis().to_string()),
+];
+
+const PROBE_ROWS: &[Row] = &[
     ("calm write, median ms", |o| each(o, |probe| probe.calm_write.median_ms)),
     ("write, median ms", |o| each(o, |probe| probe.write.median_ms)),
     ("write, p99 ms", |o| each(o, |probe| probe.write.p99_ms)),
@@ -146,6 +184,23 @@ mod tests {
         let mut report = Report::new("test".into(), Plan::parse("--goal no-election").unwrap());
         attempts.into_iter().for_each(|outcome| report.add([(System::Ostler, outcome.clone())].into()));
         (report.failures.len(), report.unconfirmed.len())
+    }
+
+    #[test]
+    fn idle_checkers_and_undecided_histories_are_doubted() {
+        let of = |rounds: &[(u64, u64)]| {
+            let mut report = Report::new("test".into(), Plan::parse("--workload set").unwrap());
+            for &(checked, undecided) in rounds {
+                let mut outcome = Outcome::default();
+                (outcome.round.checked, outcome.round.undecided) =
+                    ([("set".into(), checked)].into(), undecided);
+                report.add([(System::Ostler, outcome)].into());
+            }
+            doubts(&[report])
+        };
+        assert!(of(&[(0, 0), (5, 0)]).is_empty());
+        assert_eq!(of(&[(0, 0), (0, 0)]), ["set: nothing was checked"]);
+        assert_eq!(of(&[(5, 1)]), ["1 histories in 1 runs were not decided"]);
     }
 
     #[test]

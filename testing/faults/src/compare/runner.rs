@@ -1,7 +1,7 @@
 //! Selects the plans, runs their trials, and prints the reports.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::time::Instant;
@@ -9,11 +9,13 @@ use std::time::Instant;
 use super::args::Arguments;
 use super::cases::CASES;
 use super::deployment::Program;
+use super::mixes::Mixer;
 use super::plan::{self, Plan, System};
-use super::report::Report;
+use super::report::{Report, doubts};
 use super::seeds;
 use super::trial::Trial;
-use crate::run::{binary, directory};
+use crate::args::{binary, directory};
+use crate::preload::Library;
 use crate::{Failure, Result};
 
 /// Returns whether every run passed.
@@ -24,7 +26,7 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
         return Ok(true);
     }
     let (dir, temporary) = directory(arguments.dir.as_deref())?;
-    let reports = Runner::new(arguments, &dir)?.run_all(&plans);
+    let reports = Runner::new(arguments, &plans, &dir)?.run_all(&plans);
     if let Some(mut temporary) = temporary {
         temporary.disable_cleanup(reports.iter().any(|report| report.dir.is_some()));
     }
@@ -46,7 +48,9 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
     if failed == 0 && not_run > 0 {
         return Err(Failure::Run(format!("{not_run} of the runs could not be carried out")));
     }
-    Ok(failed == 0)
+    let doubts = doubts(&reports);
+    doubts.iter().for_each(|doubt| eprintln!("inconclusive: {doubt}"));
+    Ok(failed == 0 && doubts.is_empty())
 }
 
 fn plans(arguments: &Arguments) -> Result<Vec<(String, Plan)>> {
@@ -61,6 +65,26 @@ fn plans(arguments: &Arguments) -> Result<Vec<(String, Plan)>> {
     texts.extend(
         arguments.seeds.clone().into_iter().flatten().map(|seed| (format!("seed-{seed}"), seeds::plan(seed))),
     );
+    if let Some(seeds) = arguments.mixes.clone() {
+        let library = if arguments.list {
+            Ok(())
+        } else {
+            Library::build(&binary(arguments.binary.as_deref())?).map(drop)
+        };
+        if let Err(reason) = &library {
+            eprintln!("left out: faults of disks and clocks: {reason}");
+        }
+        let mixer = Mixer {
+            options: &arguments.plan,
+            kinds: &arguments.faults,
+            has_namespaces: arguments.netns,
+            has_library: library.is_ok(),
+        };
+        for seed in seeds {
+            let plans = mixer.plans(seed).map_err(Failure::Run)?;
+            texts.extend((1..).zip(plans).map(|(part, text)| (format!("mix-{seed}-{part}"), text)));
+        }
+    }
     if texts.is_empty() {
         texts.push(("custom".into(), String::new()));
     }
@@ -77,15 +101,19 @@ struct Runner<'a> {
     arguments: &'a Arguments,
     dir: &'a Path,
     programs: BTreeMap<System, Program>,
-    porcupine: PathBuf,
 }
 
 impl<'a> Runner<'a> {
-    fn new(arguments: &'a Arguments, dir: &'a Path) -> Result<Self> {
+    fn new(arguments: &'a Arguments, plans: &[(String, Plan)], dir: &'a Path) -> Result<Self> {
         let missing =
             |option| Failure::Run(format!("{option} is missing; testing/faults/compare provides it"));
         let mut programs = BTreeMap::new();
-        for &system in &arguments.systems {
+        let systems: &[System] = match (&arguments.systems[..], &arguments.zookeeper) {
+            ([], Some(_)) => &[System::Zookeeper, System::Ostler, System::Proxied],
+            ([], None) => &[System::Ostler],
+            (systems, _) => systems,
+        };
+        for &system in systems {
             let program = match system {
                 System::Zookeeper => Program::Zookeeper {
                     classpath: arguments.zookeeper.clone().ok_or_else(|| missing("--zookeeper"))?,
@@ -94,8 +122,13 @@ impl<'a> Runner<'a> {
             };
             programs.insert(system, program);
         }
-        let porcupine = arguments.porcupine.clone().ok_or_else(|| missing("--porcupine"))?;
-        Ok(Runner { arguments, dir, programs, porcupine })
+        if arguments.porcupine.is_none() && plans.iter().any(|(_, plan)| plan.measures()) {
+            return Err(missing("--porcupine"));
+        }
+        if systems == [System::Zookeeper] && plans.iter().any(|(_, plan)| !plan.measures()) {
+            return Err(Failure::Run("workloads need Ostler; add it to --systems".into()));
+        }
+        Ok(Runner { arguments, dir, programs })
     }
 
     /// Prints each report as soon as its run has ended.
@@ -105,10 +138,18 @@ impl<'a> Runner<'a> {
         std::thread::scope(|scope| {
             for sender in vec![sender; self.arguments.jobs.into()] {
                 scope.spawn(move || {
-                    while self.arguments.at_most.is_none_or(|limit| started.elapsed() < limit)
-                        && let Some((name, plan)) = plans.get(next.fetch_add(1, Ordering::Relaxed))
+                    // The time of the last run in relation to its fault phase.
+                    let mut pace = 0.0;
+                    while let Some((name, plan)) = plans.get(next.fetch_add(1, Ordering::Relaxed))
+                        && let before = started.elapsed()
+                        && self
+                            .arguments
+                            .at_most
+                            .is_none_or(|limit| before + plan.length.mul_f64(pace) < limit)
                         && sender.send(self.run_one(name, plan)).is_ok()
-                    {}
+                    {
+                        pace = (started.elapsed() - before).div_duration_f64(plan.length);
+                    }
                 });
             }
             let print = |report: &Report| {
@@ -135,12 +176,15 @@ impl<'a> Runner<'a> {
 
     fn attempt(&self, report: &mut Report, dir: &Path) -> Result<()> {
         let mut outcomes = BTreeMap::new();
-        for (&system, program) in self.programs.iter().filter(|&(&system, _)| report.needs(system)) {
+        let is_possible = |system| report.plan.measures() || system != System::Zookeeper;
+        for (&system, program) in
+            self.programs.iter().filter(|&(&system, _)| is_possible(system) && report.needs(system))
+        {
             let trial = Trial {
                 plan: report.plan.clone(),
                 program: program.clone(),
                 proxied: system == System::Proxied,
-                porcupine: self.porcupine.clone(),
+                porcupine: self.arguments.porcupine.clone(),
             };
             let dir = dir.join(format!("{}-{}", plan::name(&system), report.attempts.len() + 1));
             outcomes.insert(system, trial.spawn(&dir)?);

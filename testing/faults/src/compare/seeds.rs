@@ -63,7 +63,7 @@ fn load(rng: &mut Rng) -> Option<String> {
     }
 }
 
-fn pick(rng: &mut Rng, words: &'static str) -> &'static str {
+pub fn pick(rng: &mut Rng, words: &'static str) -> &'static str {
     rng.choice(words.split(' ').collect::<Vec<_>>()).expect("splitting yields at least one word")
 }
 

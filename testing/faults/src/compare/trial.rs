@@ -1,4 +1,4 @@
-//! A trial: one plan on one system, in a process with its own namespaces.
+//! A trial: one plan on one system, in a process of its own, with namespaces if the plan needs them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -23,9 +23,10 @@ use super::session::Context;
 use super::tls::{self, Tls};
 use crate::ensemble::Ensemble;
 use crate::server::{POLL_INTERVAL, Server, file};
-use crate::session_proxy::SessionProxy;
+use crate::session_proxy::{ProxyCounts, SessionProxy};
 use crate::timeline::Timeline;
 use crate::workload::register::{self, Request};
+use crate::workload::round::{Load, block_on};
 use crate::{Failure, Result, isolation, trees};
 
 const INPUT: &str = "trial.json";
@@ -36,13 +37,18 @@ pub struct Trial {
     pub plan: Plan,
     pub program: Program,
     pub proxied: bool,
-    pub porcupine: PathBuf,
+    pub porcupine: Option<PathBuf>,
 }
 
 /// The entry point of the child process.
-pub fn main(dir: &Path) -> Result<()> {
-    isolation::prepare()?;
-    write(&dir.join(OUTPUT), &read::<Trial>(&dir.join(INPUT))?.run(dir)?)
+pub fn main(dir: &Path, is_in_namespaces: bool) -> Result<()> {
+    let trial: Trial = read(&dir.join(INPUT))?;
+    if is_in_namespaces {
+        isolation::prepare()?;
+    } else if trial.plan.needs_namespaces() {
+        return Err(isolation::enter());
+    }
+    write(&dir.join(OUTPUT), &trial.run(dir)?)
 }
 
 impl Trial {
@@ -67,7 +73,7 @@ impl Trial {
 
     fn run(&self, dir: &Path) -> Result<Outcome> {
         let tls = self.plan.tls.then(|| Tls::create(dir, self.plan.servers)).transpose()?;
-        let (mut ensemble, links) =
+        let (mut ensemble, links, _ports) =
             deployment::start(&self.program, &self.plan, tls.as_ref(), dir, &Timeline::start())?;
         let leads = |server: &Server| monitor::status(server.address).is_some_and(|status| status.leads);
         let leader = ensemble.servers.iter().position(leads);
@@ -88,12 +94,58 @@ impl Trial {
             None => Endpoints { addresses, tls: tls.map(|tls| tls.connector) },
         };
 
-        let (mut outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints)?;
-        match self.check(&mut ensemble, proxy.as_ref(), &history, dir, &mut outcome) {
+        let mut outcome = Outcome::default();
+        let checked = if self.plan.measures() {
+            let history;
+            (outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints)?;
+            self.check(&mut ensemble, &history, dir, &mut outcome)
+        } else {
+            self.run_workloads(&mut ensemble, &links, &roles, proxy.as_ref(), dir, &mut outcome)
+        };
+        let counted = proxy.iter().try_for_each(|proxy| {
+            ProxyCounts { moves: outcome.proxy_moves, closes: outcome.proxy_closes } = proxy.counts()?;
+            outcome.proxy_closes.remove("client_closed");
+            Ok(())
+        });
+        match checked.and(counted) {
             Err(Failure::Broken(violation)) => outcome.violations.push(violation),
             other => other?,
         }
+        if !outcome.violations.is_empty() && !self.plan.measures() {
+            ensemble.keep_data();
+        }
         Ok(outcome)
+    }
+
+    /// Runs the workloads through the fault phase and the recovery, and checks their histories.
+    fn run_workloads(
+        &self,
+        ensemble: &mut Ensemble,
+        links: &Links,
+        roles: &[usize],
+        proxy: Option<&SessionProxy>,
+        dir: &Path,
+        outcome: &mut Outcome,
+    ) -> Result<()> {
+        let timeline = ensemble.timeline.clone();
+        let load = Load {
+            plan: self.plan.clone(),
+            addresses: ensemble.addresses(),
+            proxy: proxy.map(|proxy| proxy.address),
+            porcupine: self.porcupine.clone(),
+            timeline: timeline.clone(),
+            dir: dir.to_owned(),
+        };
+        outcome.round = load.run(|| {
+            let monitor = Monitor::start(&ensemble.addresses(), &timeline);
+            // A delay of healthy syncs would hide faults that affect no call.
+            let mut injector = Injector::with_healthy_sync(ensemble, links, Duration::ZERO)?;
+            injector.run(&self.plan, timeline.elapsed(), roles, &monitor)?;
+            injector.recover()
+        })?;
+        outcome.violations.append(&mut outcome.round.violations);
+        outcome.peak_memory_bytes = peak_memory(ensemble);
+        ensemble.check_all_running()
     }
 
     /// Runs the clients through the calm phase, the fault phase and the recovery.
@@ -161,8 +213,7 @@ impl Trial {
         outcome.misdiagnoses = truth.check(&monitor.statements(), &seen.samples);
         outcome.machine_lag_ms = milliseconds(injector.lag);
         outcome.violations.append(&mut injector.exits);
-        outcome.peak_memory_bytes =
-            ensemble.servers.iter().filter_map(Server::peak_memory).max().unwrap_or(0);
+        outcome.peak_memory_bytes = peak_memory(ensemble);
         Ok((outcome, seen.history))
     }
 
@@ -170,30 +221,25 @@ impl Trial {
     fn check(
         &self,
         ensemble: &mut Ensemble,
-        proxy: Option<&SessionProxy>,
         history: &[Request],
         dir: &Path,
         outcome: &mut Outcome,
     ) -> Result<()> {
-        if let Some(proxy) = proxy {
-            outcome.proxy_closes = proxy.counts()?.closes;
-            outcome.proxy_closes.remove("client_closed");
-        }
         ensemble.wait_until_all_serve()?;
         let tree = block_on(trees::compare(&ensemble.addresses(), REGISTERS))?;
         // A register that this checker leaves undecided still gets Porcupine's verdict.
         let own = register::check_history(history, &tree, REGISTERS);
         outcome.checked = own.checked;
         outcome.violations.extend(own.violations);
-        outcome.violations.extend(porcupine::check(&self.porcupine, history, &tree, REGISTERS, dir)?);
+        if let Some(program) = &self.porcupine {
+            outcome.violations.extend(porcupine::check(program, history, &tree, REGISTERS, dir)?);
+        }
         Ok(())
     }
 }
 
-fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Run(format!("cannot start a runtime: {error}")))?;
-    tokio::task::LocalSet::new().block_on(&runtime, work)
+fn peak_memory(ensemble: &Ensemble) -> u64 {
+    ensemble.servers.iter().filter_map(Server::peak_memory).max().unwrap_or(0)
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {

@@ -13,6 +13,23 @@ use ostler_types::ErrorCode;
 
 use crate::session::RoundContext;
 
+/// The client workloads. Each has its own checker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Workload {
+    /// Writes, compare-and-set by version, and reads; checked for linearizability
+    Register,
+    /// Creates, deletes and lists znodes
+    Set,
+    /// Sequential znodes, each taken by one consumer
+    Queue,
+    /// A lock of ephemeral sequential znodes, with fencing of the holder's writes
+    Lock,
+    /// Ephemeral znodes that live exactly as long as their sessions
+    Membership,
+    /// Watches on znodes that are created, changed and deleted
+    Watch,
+}
+
 /// The result of a checker.
 #[derive(Debug, Default)]
 pub struct CheckResult {

@@ -1,67 +1,60 @@
-//! Runs the clients on a dedicated thread and checks their histories after each round.
+//! A round: runs the workloads on a dedicated thread, and checks their histories at its end.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fs;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use ostler_client::connection::subtree;
 use ostler_types::{CreateMode, ErrorCode, open_acl};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::args::Workload;
-use crate::client::{Error, Kind};
+use super::{CheckResult, Workload, lock, membership, queue, register, set, watch};
+use crate::client::Error;
+use crate::compare::plan::{Plan, name};
+use crate::compare::porcupine;
 use crate::ensemble::RECOVERY_TIMEOUT;
 use crate::session::{Counts, RoundContext, Session};
 use crate::timeline::Timeline;
 use crate::trees::{self, Tree};
-use crate::workload::{CheckResult, lock, membership, queue, register, set, watch};
 use crate::{Failure, Result};
 
 /// Parent znode of all workloads.
 const ROOT: &str = "/faults";
+/// Timeout for checking a round.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The workloads, and the servers' addresses.
-#[derive(Clone, Debug)]
 pub struct Load {
+    pub plan: Plan,
     pub addresses: Vec<SocketAddr>,
     /// The address of `ostler proxy`, if the workloads connect through it.
     pub proxy: Option<SocketAddr>,
-    pub workloads: Vec<Workload>,
-    /// Number of clients per workload.
-    pub clients: u32,
-    pub session_timeout: Duration,
-    pub seed: u64,
-    /// The client implementations, alternating by round.
-    pub through: Vec<Kind>,
+    /// The program that checks the registers a second time.
+    pub porcupine: Option<PathBuf>,
     pub timeline: Timeline,
     /// Directory for the histories of failed rounds.
     pub dir: PathBuf,
 }
 
 /// Counts and violations of a round.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Round {
     pub counts: Counts,
     pub violations: Vec<String>,
     /// Number of observations checked, by workload.
-    pub checked: Vec<(Workload, u64)>,
+    pub checked: BTreeMap<String, u64>,
+    /// Number of histories too long to check.
     pub undecided: u64,
-    pub znodes: u64,
-}
-
-/// Progress of a round, sent by the client thread.
-#[derive(Debug)]
-pub enum RoundProgress {
-    /// The clients have started.
-    Begun,
-    CheckResult(Box<Result<Round>>),
+    /// The time from healing the last fault until all servers served.
+    pub recovery: Duration,
 }
 
 /// Histories of a round.
@@ -78,91 +71,83 @@ struct Histories {
 type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 impl Load {
-    /// Runs a round on a new thread until `over` is set, then checks it. Faults must be healed before `over` is set.
-    pub fn begin(&self, number: u64, over: Arc<AtomicBool>) -> mpsc::Receiver<RoundProgress> {
-        let (news, receiver) = mpsc::channel();
-        let load = self.clone();
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let judged = match runtime {
-                Ok(runtime) => runtime.block_on(load.round(number, over, &news)),
-                Err(error) => Err(Failure::Run(format!("no runtime for clients: {error}"))),
-            };
-            // The receiver is gone only if the run was aborted.
-            let _ = news.send(RoundProgress::CheckResult(Box::new(judged)));
-        });
-        receiver
+    /// Runs the clients while `inject` runs, then checks their histories. `inject` heals its faults and returns the time of the recovery.
+    pub fn run(self, inject: impl FnOnce() -> Result<Duration>) -> Result<Round> {
+        let over = Arc::new(AtomicBool::new(false));
+        let ((begin, begun), (finish, finished)) = (mpsc::channel(), mpsc::channel());
+        let flag = over.clone();
+        // The receivers are gone only if the run has failed.
+        std::thread::spawn(move || _ = finish.send(block_on(self.round(flag, begin))));
+        let recovery = match begun.recv_timeout(RECOVERY_TIMEOUT) {
+            Ok(()) => inject()?,
+            // The thread is about to send the reason.
+            Err(mpsc::RecvTimeoutError::Disconnected) => Duration::ZERO,
+            Err(_) => return Err(Failure::Broken("clients failed to start with no fault active".into())),
+        };
+        over.store(true, Ordering::Relaxed);
+        let round = finished.recv_timeout(CHECK_TIMEOUT);
+        let round =
+            round.map_err(|error| Failure::Broken(format!("the checkers gave no result: {error}")))?;
+        Ok(Round { recovery, ..round? })
     }
 
-    /// The client implementation of a round.
-    pub fn client(&self, round: u64) -> Kind {
-        self.through[round as usize % self.through.len()]
-    }
-
-    async fn round(
-        &self,
-        number: u64,
-        over: Arc<AtomicBool>,
-        news: &mpsc::Sender<RoundProgress>,
-    ) -> Result<Round> {
-        let root = format!("{ROOT}/{number}");
-        self.prepare(&root).await?;
+    async fn round(&self, over: Arc<AtomicBool>, begin: mpsc::Sender<()>) -> Result<Round> {
+        let roots: Vec<(Workload, String)> = self
+            .plan
+            .workloads
+            .iter()
+            .map(|workload| (*workload, format!("{ROOT}/{}", name(workload))))
+            .collect();
+        let noise = format!("{ROOT}/noise");
+        self.prepare(&roots, &noise).await?;
         let world = RoundContext {
             addresses: self.proxy.map_or_else(|| self.addresses.clone(), |proxy| vec![proxy]),
-            client: self.client(number),
+            client: self.plan.client,
             timeline: self.timeline.clone(),
-            session_timeout: self.session_timeout,
+            session_timeout: self.plan.timeout,
             over,
             violations: RefCell::default(),
             counts: Cell::default(),
         };
         let histories = Histories::default();
-        let roots: Vec<(Workload, String)> =
-            self.workloads.iter().map(|&workload| (workload, format!("{root}/{workload}"))).collect();
-        let noise = format!("{root}/noise");
-        let mut tasks = self.tasks(number, &world, &roots, &histories);
-        let rng = fastrand::Rng::with_seed(self.seed ^ number << 32);
+        let mut rng = fastrand::Rng::with_seed(self.plan.rng_seed);
+        let mut tasks = self.tasks(&mut rng, &world, &roots, &histories);
         tasks.push(Box::pin(write_background_load(Session::new(&world, rng), &noise)));
-        let _ = news.send(RoundProgress::Begun);
+        let _ = begin.send(());
         // The histories so far are checked even on failure.
         let finished = finish(&world, tasks).await;
         let tree = trees::compare(&self.addresses, "/").await?;
         let mut round = Round { counts: world.counts.get(), ..Round::default() };
         round.violations = world.violations.take();
-        if let Err(failure) = finished {
-            self.timeline.record(format!("BROKEN: {failure}"));
-            round.violations.push(failure.to_string());
-        }
-        round.znodes = tree.len() as u64;
+        round.violations.extend(finished.err().map(|failure| failure.to_string()));
         for (workload, root) in &roots {
             let judged = histories.check_history(*workload, &tree, root);
-            for violation in &judged.violations {
-                self.timeline.record(format!("BROKEN: {violation}"));
-            }
-            round.checked.push((*workload, judged.checked));
+            round.checked.insert(name(workload), judged.checked);
             round.undecided += judged.undecided;
             round.violations.extend(judged.violations);
-        }
-        if !round.violations.is_empty() {
-            self.keep(number, &histories, &tree);
+            if let (Workload::Register, Some(program)) = (workload, &self.porcupine) {
+                let history = histories.register.borrow();
+                round.violations.extend(porcupine::check(program, &history, &tree, root, &self.dir)?);
+            }
         }
         if round.violations.is_empty() {
-            self.clean_up(&root).await?;
+            self.clean_up().await?;
+        } else {
+            self.keep(&histories, &tree);
         }
         Ok(round)
     }
 
     fn tasks<'a>(
         &self,
-        round: u64,
+        rng: &mut fastrand::Rng,
         world: &'a RoundContext,
         roots: &'a [(Workload, String)],
         histories: &'a Histories,
     ) -> Vec<Task<'a>> {
-        let mut rng = fastrand::Rng::with_seed(self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ round);
         let mut tasks: Vec<Task<'a>> = Vec::new();
         for (workload, root) in roots {
-            for worker in 0..self.clients {
+            for worker in 0..self.plan.clients {
                 let session = Session::new(world, rng.fork());
                 let task: Task<'a> = match workload {
                     Workload::Register => {
@@ -185,26 +170,22 @@ impl Load {
     }
 
     /// Creates the parents of the clients' znodes.
-    async fn prepare(&self, root: &str) -> Result<()> {
+    async fn prepare(&self, roots: &[(Workload, String)], noise: &str) -> Result<()> {
         let client = trees::connect(self.addresses[0]).await?;
-        let create = async |path: &str| match client
-            .create(path, b"", &open_acl(), CreateMode::Persistent)
-            .await
-        {
-            Ok(_) => Ok(()),
-            Err(error) if path == ROOT && error.code() == Some(ErrorCode::NodeExists) => Ok(()),
-            Err(error) => Err(Failure::Broken(format!("cannot create {path} with no fault active: {error}"))),
+        let create = async |path: &str| {
+            let created = client.create(path, b"", &open_acl(), CreateMode::Persistent).await;
+            created.map_err(|error| {
+                Failure::Broken(format!("cannot create {path} with no fault active: {error}"))
+            })
         };
         create(ROOT).await?;
-        create(root).await?;
-        for workload in &self.workloads {
-            let home = format!("{root}/{workload}");
-            create(&home).await?;
+        for (workload, root) in roots {
+            create(root).await?;
             if *workload == Workload::Lock {
-                create(&lock::resource(&home)).await?;
+                create(&lock::resource(root)).await?;
             }
         }
-        create(&format!("{root}/noise")).await?;
+        create(noise).await?;
         // Every server must have these znodes before the clients begin.
         for &address in &self.addresses {
             let client = trees::connect(address).await?;
@@ -215,16 +196,16 @@ impl Load {
         client.close().await.map_err(|error| Failure::Broken(format!("cannot close a session: {error}")))
     }
 
-    async fn clean_up(&self, root: &str) -> Result<()> {
+    async fn clean_up(&self) -> Result<()> {
         let client = trees::connect(self.addresses[0]).await?;
-        let removed = subtree::remove(&client, root).await;
+        let removed = subtree::remove(&client, ROOT).await;
         removed.map_err(|error| Failure::Broken(format!("cannot clean up with no fault active: {error}")))?;
         client.close().await.map_err(|error| Failure::Broken(format!("cannot close a session: {error}")))
     }
 
     /// Saves the histories of a round that violated a guarantee.
-    fn keep(&self, number: u64, histories: &Histories, tree: &Tree) {
-        let file = |name: &str| self.dir.join(format!("round-{number}-{name}.jsonl"));
+    fn keep(&self, histories: &Histories, tree: &Tree) {
+        let file = |name: &str| self.dir.join(format!("{name}.jsonl"));
         let keep = |name: &str, lines: String| {
             if let Err(error) = fs::write(file(name), lines) {
                 self.timeline.record(format!("cannot write {}: {error}", file(name).display()));
@@ -258,6 +239,13 @@ impl Histories {
             Workload::Watch => watch::check_history(&self.watch.borrow()),
         }
     }
+}
+
+/// Runs clients on this thread.
+pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Run(format!("cannot start a runtime: {error}")))?;
+    tokio::task::LocalSet::new().block_on(&runtime, work)
 }
 
 /// Runs all clients to completion. They must finish once the round is over.

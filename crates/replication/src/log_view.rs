@@ -9,7 +9,7 @@ use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::entry::to_raft;
 use crate::message::{self, SnapshotOffer};
-use crate::{Nodes, Recovered, conf_state};
+use crate::{EntryKind, LogEntry, Nodes, Recovered, conf_state};
 
 /// The buffer is not shrunk while its capacity is within a small multiple of this number of entries.
 const MIN_SHRINK_ENTRIES: usize = 1_000;
@@ -35,10 +35,21 @@ pub(crate) struct LogView {
     far_behind: RefCell<BTreeSet<NodeId>>,
 }
 
+/// Returns the index of the membership entry before the last one, or 0. A leader proposes a change only after the previous one is
+/// committed, so the last entry proves that.
+///
+/// The stored commit index is not enough: it is written after the entries, and a power cut may keep only those. The node would
+/// then campaign among voters that are two changes old, whose majority need not overlap with the current one.
+fn implied_commit(entries: &[LogEntry]) -> u64 {
+    let mut changes = entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
+    changes.nth_back(1).map_or(0, |entry| entry.index.0)
+}
+
 impl LogView {
     /// Creates the view, and checks that the recovered snapshot, entries and hard state are consistent.
     pub(crate) fn new(recovered: Recovered, membership: &Nodes) -> Result<Self, String> {
         let (snapshot_index, snapshot_term) = recovered.applied;
+        let commit = recovered.hard_state.commit.max(snapshot_index).max(implied_commit(&recovered.entries));
         let mut next = snapshot_index + 1;
         let mut entries = VecDeque::with_capacity(recovered.entries.len());
         let mut term = snapshot_term;
@@ -68,7 +79,7 @@ impl LogView {
             term: recovered.hard_state.term.max(term),
             // A vote is valid only in its own term.
             vote: if recovered.hard_state.term >= term { recovered.hard_state.vote.0 } else { 0 },
-            commit: recovered.hard_state.commit.max(snapshot_index),
+            commit,
             ..Default::default()
         };
         let conf_state = conf_state(&membership.voters, &membership.learners);

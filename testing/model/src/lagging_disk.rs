@@ -1,7 +1,8 @@
 //! Servers that apply entries ahead of their own disks (invariants 1 and 1a).
 //!
-//! Each server has its log twice: in memory, and as of its last fsync. A power cut takes it back to the second. Messages
-//! arrive at once or never, so that the disks are the only source of delay.
+//! Each server has its log twice: in memory, and as of its last fsync. A power cut takes it back to the second, plus
+//! any prefix of the write in progress, whose commit index comes last. Messages arrive at once or never, so that the disks are the
+//! only source of delay.
 
 use std::fmt;
 
@@ -18,8 +19,8 @@ const VOTERS: [u8; 3] = [0b0111, 0b1111, 0b1110];
 pub struct Rules {
     /// Only durable entries count for a commit, also on the leader.
     pub commit_counts_disks: bool,
-    /// The commit index is written with the entries, so a restart undoes at most one membership change in the log.
-    pub log_records_commit: bool,
+    /// Recovery treats all membership entries but the last as committed, so a restart undoes at most one change in the log.
+    pub changes_imply_commit: bool,
     /// Recovery continues from a snapshot that was written ahead of the log.
     pub snapshot_may_lead_log: bool,
     /// A restarted server serves only after it has applied a leader's commit index.
@@ -32,7 +33,7 @@ impl Rules {
     /// The design: every rule.
     pub const ALL: Rules = Rules {
         commit_counts_disks: true,
-        log_records_commit: true,
+        changes_imply_commit: true,
         snapshot_may_lead_log: true,
         serves_after_contact: true,
         backup_waits_for_disk: true,
@@ -79,6 +80,8 @@ pub enum Action {
     Commit(usize),
     Snapshot,
     PowerCut(usize),
+    /// A power cut that keeps the first `entries` of the log in memory, but not its commit index.
+    TornWrite { server: usize, entries: usize },
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -177,7 +180,10 @@ impl LaggingDisk {
             disk.entries[snapshot..].fill(0);
             disk.term = disk.term.max(disk.entries[snapshot - 1]);
         }
-        disk.applied = snapshot.max(if self.rules.log_records_commit { disk.applied } else { 0 });
+        disk.applied = disk.applied.max(snapshot);
+        if self.replaces_a_voter && self.rules.changes_imply_commit {
+            disk.applied = disk.applied.max(disk.len().min(2).saturating_sub(1));
+        }
         state.servers[server] = Server { memory: disk, disk, leads: false };
         state.power_cuts += 1;
         let first_served =
@@ -216,7 +222,11 @@ impl Model for LaggingDisk {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for (server, Server { memory, disk, leads }) in state.servers.iter().enumerate() {
             actions.extend((memory != disk).then_some(Action::Fsync(server)));
-            actions.extend((state.power_cuts < self.power_cuts).then_some(Action::PowerCut(server)));
+            if state.power_cuts < self.power_cuts {
+                actions.push(Action::PowerCut(server));
+                let unwritten = disk.shared(memory) + 1..=memory.len();
+                actions.extend(unwritten.map(|entries| Action::TornWrite { server, entries }));
+            }
             if memory.term < self.terms {
                 self.elections(state, server, actions);
             }
@@ -257,12 +267,19 @@ impl Model for LaggingDisk {
             Action::Commit(leader) => self.commit(&mut next, leader),
             Action::Snapshot => next.snapshot = state.servers[0].memory.applied,
             Action::PowerCut(server) => self.restart(&mut next, server)?,
+            Action::TornWrite { server, entries } => {
+                let Server { memory, disk, .. } = &mut next.servers[server];
+                disk.entries = memory.entries;
+                disk.entries[entries..].fill(0);
+                disk.term = disk.term.max(disk.entries[entries - 1]);
+                self.restart(&mut next, server)?;
+            }
         }
         self.check(&next).map(|()| next)
     }
 
     fn is_fault(&self, action: Action) -> bool {
-        matches!(action, Action::PowerCut(_))
+        matches!(action, Action::PowerCut(_) | Action::TornWrite { .. })
     }
 
     /// Always true: this model checks safety only.

@@ -31,7 +31,7 @@ fn receipts_must_not_count_for_a_commit() {
 
 #[test]
 fn a_restart_must_not_undo_two_membership_changes_in_the_log() {
-    search_with(Rules { log_records_commit: false, ..Rules::ALL }, RECONFIG)
+    search_with(Rules { changes_imply_commit: false, ..Rules::ALL }, RECONFIG)
         .assert_breaks(Property::AppliedSurvives);
 }
 

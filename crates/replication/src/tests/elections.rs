@@ -267,3 +267,23 @@ fn a_quiet_tick_sends_nothing() {
     assert_eq!(quiet_ticks(1), ELECTION_TICKS - 1, "until the shortest election timeout");
     assert_eq!(quiet_ticks(0), ELECTION_TICKS, "every other one, until the leader steps down");
 }
+
+#[test]
+fn a_log_without_its_commit_index_elects_no_leader_among_voters_that_are_two_changes_old() {
+    // Nodes 4 and 5 were promoted. Node 1 has both entries without their commit index, and node 2 has neither.
+    let promotion = |index, node| LogEntry {
+        term: Term(1),
+        index: LogIndex(index),
+        kind: EntryKind::Membership,
+        data: MembershipEntry { step: Step::AddVoter, node: NodeId(node), context: Bytes::new() }.encode(),
+    };
+    let torn = Recovered { entries: vec![promotion(1, 4), promotion(2, 5)], ..Recovered::default() };
+    let start = |(id, log)| Replicator::new(Settings::new(NodeId(id)), log, &of(&[1, 2, 3])).unwrap();
+    let mut nodes = [(1, torn), (2, Recovered::default())].map(start);
+    assert_eq!(nodes[0].committed(), LogIndex(1), "the last change may be uncommitted");
+    for _ in 0..100 {
+        nodes.iter_mut().for_each(Replicator::tick);
+        exchange(&mut nodes);
+        assert!(nodes.iter().all(|node| !node.is_leader()));
+    }
+}

@@ -217,6 +217,8 @@ pub struct Replicator {
     pending_vote_round: Option<u64>,
     /// The newest round, until it is durable.
     open_round: Option<u64>,
+    /// The waiting rounds that replace entries, each with its first index.
+    overwrites: Vec<(u64, u64)>,
     /// The last term in which this node yielded to another candidate.
     yielded_in_term: u64,
     /// The last term whose leader is known to have stepped down.
@@ -285,6 +287,7 @@ impl Replicator {
             vote,
             pending_vote_round: None,
             open_round: None,
+            overwrites: Vec::new(),
             yielded_in_term: 0,
             leaderless_term: 0,
             broadcast_commit_index: 0,
@@ -368,9 +371,11 @@ impl Replicator {
         self.timing.election_tick(self.settings.election_ticks)
     }
 
-    /// Returns the last locally durable index.
+    /// Returns the last index up to which the disk has the log, and no waiting round replaces an entry. The library ignores such
+    /// a round if a later one restores the entry.
     pub fn durable(&self) -> LogIndex {
-        LogIndex(self.node.raft.raft_log.persisted)
+        let kept = self.overwrites.iter().map(|&(_, index)| index - 1);
+        LogIndex(kept.fold(self.node.raft.raft_log.persisted, u64::min))
     }
 
     /// Handles a message from another node. Any snapshot that it offers must already be downloaded, verified and
@@ -619,6 +624,11 @@ impl Replicator {
     /// Applies a committed membership entry. Must be called for each such entry, in order.
     pub fn apply_membership(&mut self, entry: &LogEntry) -> Result<MembershipEntry, EntryError> {
         let change = MembershipEntry::decode(&entry.data)?;
+        if self.is_alone() {
+            // No entry adds the first voter, so a new node must start with a snapshot. The library would send entries that are
+            // still in memory after a restart.
+            self.applied(LogIndex(entry.index.0.saturating_sub(1)));
+        }
         // The library refuses to remove the last voter. The entry then changes nothing on any node.
         let _ = self.node.apply_conf_change(&change.to_library());
         if self.is_leader() && !self.membership().voters.contains(&self.settings.node_id) {
@@ -729,6 +739,9 @@ impl Replicator {
         });
         let entries = ready.take_entries();
         let append: Vec<LogEntry> = entries.iter().map(from_raft).collect();
+        if let Some(first) = entries.first().filter(|first| first.index <= self.node.store().last()) {
+            self.overwrites.push((number, first.index));
+        }
         // From now on the library reads these entries from the view.
         self.node.mut_store().append(entries);
         let committed = self.take_committed(&ready.take_committed_entries());
@@ -824,6 +837,7 @@ impl Replicator {
     pub fn persisted(&mut self, number: u64) {
         self.pending_vote_round.take_if(|round| *round <= number);
         self.open_round.take_if(|round| *round <= number);
+        self.overwrites.retain(|&(round, _)| round > number);
         self.timing.persisted(number);
         self.backlog.persisted(number);
         self.flow.persisted();

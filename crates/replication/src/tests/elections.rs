@@ -287,3 +287,18 @@ fn a_log_without_its_commit_index_elects_no_leader_among_voters_that_are_two_cha
         assert!(nodes.iter().all(|node| !node.is_leader()));
     }
 }
+
+#[test]
+fn an_unapplied_membership_change_prevents_another_and_a_campaign() {
+    let add = |node| MembershipEntry { step: Step::AddLearner, node: NodeId(node), context: Bytes::new() };
+    let mut leader = led_by_first(3).remove(0);
+    [4, 5].into_iter().for_each(|node| leader.propose_membership(&add(node)).unwrap());
+    let entries = leader.poll().unwrap().append;
+    assert!(entries.iter().map(|entry| entry.kind).eq([EntryKind::Membership, EntryKind::Normal]));
+
+    let hard_state = HardState { term: 1, vote: NodeId(1), commit: 2 };
+    let on_disk = Recovered { applied: (1, 1), hard_state, entries };
+    let mut node = Replicator::new(Settings::new(NodeId(2)), on_disk, &of(&[1, 2, 3])).unwrap();
+    node.campaign();
+    assert_eq!(node.node.raft.state, StateRole::Follower);
+}

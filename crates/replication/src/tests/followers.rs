@@ -358,3 +358,41 @@ fn nodes_are_listed_by_their_ids_and_only_a_leader_knows_their_progress() {
     assert_eq!(others, node_ids(&ids[1..]));
     assert_eq!(voters[1].progress(), []);
 }
+
+#[test]
+fn an_empty_node_is_never_sent_the_first_entry() {
+    let entry = |index| LogEntry { term: Term(1), index: LogIndex(index), ..LogEntry::default() };
+    let change = MembershipEntry { step: Step::AddLearner, node: NodeId(2), context: Bytes::new() };
+    let added = LogEntry { kind: EntryKind::Membership, data: change.encode(), ..entry(2) };
+    let hard_state = HardState { term: 1, vote: NodeId(1), commit: 2 };
+    let on_disk = Recovered { applied: (0, 0), hard_state, entries: vec![entry(1), added.clone(), entry(3)] };
+    let mut first = Replicator::new(Settings::new(NodeId(1)), on_disk, &alone()).unwrap();
+    let round = first.poll().unwrap();
+    first.persisted(round.number);
+    // The core reports only the last of the entries that it applies together.
+    first.apply_membership(&added).unwrap();
+    first.applied(added.index);
+    first.campaign();
+    let mut nodes = [first, fresh(2, &Nodes::default())];
+    exchange(&mut nodes);
+    nodes[0].send_heartbeats();
+    exchange(&mut nodes);
+    assert_eq!(nodes[1].last_index(), LogIndex(0));
+    assert!(nodes[0].wanted_snapshot().is_some());
+}
+
+#[test]
+fn an_entry_is_not_durable_while_a_waiting_round_replaces_it() {
+    let mut node = fresh(2, &of(&[1, 2, 3, 4, 5]));
+    let rounds = [(1, 1, &[1][..]), (3, 2, &[2]), (1, 3, &[1, 3])].map(|(from, term, terms)| {
+        let entries = (1..).zip(terms).map(|(index, &term)| Entry { index, term, ..Entry::default() });
+        let entries = entries.collect::<Vec<_>>().into();
+        node.receive(PeerMessage(Message { entries, ..bare(MsgAppend, from, 2, term) })).unwrap();
+        node.poll().unwrap().number
+    });
+    let durable = rounds.map(|round| {
+        node.persisted(round);
+        node.durable().0
+    });
+    assert_eq!(durable, [0, 0, 2]);
+}

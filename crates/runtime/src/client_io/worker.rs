@@ -237,7 +237,7 @@ impl Worker {
             tracing::error!(%error, frontend = self.frontend_id.0, "failed to poll client sockets, stopping");
             ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
         }
-        let now = clock();
+        let mut now = clock();
         for event in &*events {
             if event.token() == WAKE {
                 continue;
@@ -262,7 +262,7 @@ impl Worker {
         }
         for taken in 0.. {
             let Some(id) = self.ready.next_of_batch(taken, self.batch(READS_PER_ITERATION)) else { break };
-            self.read(id, scratch, now);
+            now = self.read(id, scratch, now, &clock);
             if taken + 1 >= SHORT_BATCH && self.frontend.turns().defers_sockets() {
                 break;
             }
@@ -446,27 +446,38 @@ impl Worker {
         }
     }
 
-    fn read(&mut self, id: ConnId, scratch: &mut [u8], now: MonoTime) {
-        let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
+    /// Returns the time after the read. The lease must hold at that time, because the process may have been paused since `now`.
+    fn read(
+        &mut self,
+        id: ConnId,
+        scratch: &mut [u8],
+        mut now: MonoTime,
+        clock: impl Fn() -> MonoTime,
+    ) -> MonoTime {
+        let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return now };
         if socket.lingering {
-            return self.read_lingering(id, scratch, now);
+            self.read_lingering(id, scratch, now);
+            return now;
         }
         // `readable` stays set, so reading resumes when the frontend allows it.
         if !self.frontend.wants_read(id) {
-            return;
+            return now;
         }
         if socket.encryption.is_some() {
-            return self.read_encrypted(id, scratch, now);
+            return self.read_encrypted(id, scratch, clock);
         }
         let most = self.frontend.read_limit(id).min(scratch.len());
         let scratch = &mut scratch[..most];
-        match socket.stream.read(scratch) {
+        let result = socket.stream.read(scratch);
+        now = clock();
+        match result {
             Ok(0) if self.frontend.input_ended(id) => socket.readable = false,
             Ok(0) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
             Ok(count) => {
                 let is_first = socket.reads.note(now, self.iteration);
                 if is_first && scratch[0] == ostler_platform::tls::FIRST_BYTE {
-                    return self.begin_handshake(id, &scratch[..count], now);
+                    self.begin_handshake(id, &scratch[..count], now);
+                    return now;
                 }
                 if count < scratch.len() && !socket.read_closed {
                     // A short read of a stream socket has emptied it.
@@ -481,6 +492,7 @@ impl Worker {
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),
             Err(_) => self.drop_connection(id, ConnectionEnd::SocketError, now),
         }
+        now
     }
 
     /// Performs the frontend's effects. Effects produced meanwhile wait for the next iteration, so that a client that

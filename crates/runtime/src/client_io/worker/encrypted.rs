@@ -41,12 +41,18 @@ impl Worker {
         encrypted.map(|socket| socket.peer).collect()
     }
 
-    pub(super) fn read_encrypted(&mut self, id: ConnId, scratch: &mut [u8], now: MonoTime) {
-        let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
-        let Some(encryption) = &mut socket.encryption else { return };
+    pub(super) fn read_encrypted(
+        &mut self,
+        id: ConnId,
+        scratch: &mut [u8],
+        clock: impl Fn() -> MonoTime,
+    ) -> MonoTime {
+        let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return clock() };
+        let Some(encryption) = &mut socket.encryption else { return clock() };
         let mut plaintext = std::mem::take(&mut self.plaintext);
         let most = self.frontend.read_limit(id).saturating_add(encryption.undecrypted()).min(scratch.len());
         let reading = encryption.read(&mut socket.stream, &mut scratch[..most], &mut plaintext);
+        let now = clock();
         let must_write = encryption.has_unsent();
         if !plaintext.is_empty() {
             socket.reads.note(now, self.iteration);
@@ -58,7 +64,10 @@ impl Worker {
         self.plaintext = plaintext;
         match reading {
             Ok(ReadOutcome::End) if self.frontend.input_ended(id) => socket.readable = false,
-            Ok(ReadOutcome::End) => return self.drop_connection(id, ConnectionEnd::PeerClosed, now),
+            Ok(ReadOutcome::End) => {
+                self.drop_connection(id, ConnectionEnd::PeerClosed, now);
+                return now;
+            }
             Ok(ReadOutcome::Part) => self.unfinished.push(id),
             // No further edge will signal EOF.
             Ok(ReadOutcome::All) if socket.read_closed => self.unfinished.push(id),
@@ -79,12 +88,14 @@ impl Worker {
                 {
                     tracing::warn!(peer = %socket.peer, %error, "{text}");
                 }
-                return self.drop_connection(id, end, now);
+                self.drop_connection(id, end, now);
+                return now;
             }
         }
         if must_write {
             self.flush(id, now);
         }
+        now
     }
 
     /// Handles a client that starts TLS on a plaintext port.

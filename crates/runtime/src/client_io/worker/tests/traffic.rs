@@ -145,6 +145,20 @@ fn the_time_that_an_iteration_spends_on_a_read_is_its_latency() {
 }
 
 #[test]
+fn a_request_that_is_read_after_a_pause_arrives_after_it() {
+    let mut fixture = Fixture::new();
+    let mut client = fixture.with_session(arrival());
+    client.ask(&[read("/")]);
+    let (start, readings) = (fixture.now, std::cell::Cell::new(0));
+    // The pause follows the two readings around the poll.
+    let clock = || start + Millis(if readings.replace(readings.get() + 1) < 2 { 0 } else { 900 });
+    fixture.worker.iterate(&mut fixture.buffers, clock);
+    assert_eq!(client.replies(), [0]);
+    let connection = &fixture.worker.frontend.connection_info(start + Millis(900))[0];
+    assert_eq!(connection.last_heard, start + Millis(900));
+}
+
+#[test]
 fn lists_tls_clients_and_resets_connection_counters() {
     let mut fixture = Fixture::new();
     let ((mut secure, client), peer) = (encrypted(|_| {}), SocketAddr::from(([127, 0, 0, 1], 8)));

@@ -227,3 +227,20 @@ impl Silences {
 pub(crate) fn put_ms(out: &mut BytesMut, time: Millis) {
     out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_known_of_leases_before_a_start_or_a_membership_change() {
+        let (mut tracker, state) = (SilenceTracker::default(), State::with_index_seed(7));
+        let age = |tracker: &mut SilenceTracker, now| {
+            tracker.acknowledged(MonoTime(now));
+            tracker.measure(&state, Slot(1), Term(1), MonoTime(now), 1).any_lease.get()
+        };
+        assert_eq!([60_000, 60_400].map(|now| age(&mut tracker, now)), [0, 400]);
+        tracker.membership_changed();
+        assert_eq!(age(&mut tracker, 60_800), 0);
+    }
+}

@@ -125,3 +125,16 @@ fn a_reconfig_is_audited_when_it_is_complete() {
     world.advance(Millis(6_000));
     assert_eq!(world.audited.take(), ["[ip] reconfig /zookeeper/config: success"]);
 }
+
+#[test]
+fn a_write_keeps_the_identities_with_which_it_was_numbered() {
+    let mut world = World::new();
+    let s = world.connect(0, 10_000);
+    world.hold_disk = true;
+    world.ask(s.peer, 1, &create("/a", 0));
+    world.ask(s.peer, -4, &addauth("digest"));
+    world.settle();
+    world.hold_disk = false;
+    world.settle();
+    assert_eq!(world.audited.take(), ["[ip] create /a persistent: success"]);
+}

@@ -99,3 +99,15 @@ fn a_leader_without_disk_space_builds_no_backlog() {
     let status = world.core(1).status();
     assert!(!status.is_leader && status.last.0 - status.durable.0 <= 64, "{status:?}");
 }
+
+#[test]
+fn backups_may_read_only_what_is_applied_and_durable() {
+    let mut world = World::led_by_first(3);
+    let before = world.core(2).applied();
+    world.stuck.insert(2);
+    world.behind.insert(3);
+    world.ask_session(1);
+    world.settle();
+    assert!(world.core(2).applied() > before && world.core(3).durable() > before);
+    assert_eq!([2, 3].map(|node| world.core(node).status().durable), [before; 2]);
+}

@@ -900,6 +900,7 @@ impl Core {
             self.service.leader_changed(now);
             if let (Some(leader), term) = known {
                 self.finish_transfer(leader, term, now);
+                self.note_failed_leader(leader, now);
             }
             self.contact.restart();
             // A leader that was only silent for a while has lost nothing.

@@ -1,6 +1,7 @@
 //! Transfers leadership on request, and when [`Succession`] finds a better leader; drains this server.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
@@ -18,6 +19,10 @@ const TRANSFER_MS: Millis = Millis(10_000);
 /// Time for which a server that has given up leadership for a handicap does not get it back. It grows with each repetition.
 const FIRST_SUSPENSION_MS: Millis = Millis(60_000);
 const LONGEST_SUSPENSION_MS: Millis = Millis(64 * 60_000);
+/// Time for which a leader that has failed must stay connected before it gets leadership back. It grows with each repetition.
+const FIRST_PROBATION_MS: Millis = Millis(15_000);
+/// A leader that was silent for this long when it was replaced has failed. An election starts after 400 ms at the earliest.
+const FAILED_MS: Millis = Millis(350);
 /// A follower that has sent nothing for this long may have stopped. It reports every 100 ms.
 const RESPONSIVE_MS: Millis = Millis(500);
 /// Time without another serving server after which a drained one accepts clients. An election is shorter.
@@ -43,6 +48,9 @@ pub(super) struct Placement {
     last_suspension: Option<(Millis, MonoTime)>,
     pub(super) placed_term: Term,
     without_alternative_since: Option<MonoTime>,
+    last_leader: Option<NodeId>,
+    /// The length of the probation of each node that has failed as leader, and the time of its last failure.
+    failed_leaders: BTreeMap<NodeId, (Millis, MonoTime)>,
 }
 
 impl Placement {
@@ -54,6 +62,13 @@ impl Placement {
 
     pub(super) fn is_suspended(&self, now: MonoTime) -> bool {
         self.last_suspension.is_some_and(|(_, end)| now < end)
+    }
+
+    /// Whether `node` has failed as leader, and has not been connected for long enough since `linked`.
+    pub(super) fn is_on_probation(&self, node: NodeId, linked: MonoTime, now: MonoTime) -> bool {
+        self.failed_leaders.get(&node).is_some_and(|&(length, failed)| {
+            now.since(failed) < length + LONGEST_SUSPENSION_MS && now.since(linked.max(failed)) < length
+        })
     }
 
     fn suspend(&mut self, now: MonoTime) {
@@ -205,6 +220,19 @@ impl Core {
         self.placement.transfer =
             Some(Transfer { to, term: self.replicator.term(), reason, until: now + TRANSFER_MS });
         self.replicator.transfer_leadership(to);
+    }
+
+    /// Puts the previous leader on probation if it has failed. It cannot do that itself, as it does for a handicap.
+    pub(super) fn note_failed_leader(&mut self, leader: NodeId, now: MonoTime) {
+        let Some(previous) = self.placement.last_leader.replace(leader).filter(|&it| it != leader) else {
+            return;
+        };
+        if self.links.get(&previous).is_some_and(|link| !link.up || now.since(link.heard) >= FAILED_MS) {
+            let failed = &mut self.placement.failed_leaders;
+            failed.retain(|_, (length, at)| now.since(*at) < *length + LONGEST_SUSPENSION_MS);
+            let longer = |&(last, _): &(Millis, MonoTime)| (4 * last).min(LONGEST_SUSPENSION_MS);
+            failed.insert(previous, (failed.get(&previous).map_or(FIRST_PROBATION_MS, longer), now));
+        }
     }
 
     /// Call when a leader has become known.

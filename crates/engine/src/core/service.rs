@@ -234,7 +234,11 @@ impl Core {
         let member = |(node, votes): (NodeId, bool)| {
             let (presence, report) = match self.links.get(&node) {
                 _ if node == own => (Presence::Reporting, self.own_report(now)),
-                Some(link) => (link.presence(now), link.service.report.clone()),
+                Some(link) => {
+                    let mut report = link.service.report.clone();
+                    report.is_suspended |= self.placement.is_on_probation(node, link.service.linked, now);
+                    (link.presence(now), report)
+                }
                 None => (Presence::Unreachable, ServiceReport::default()),
             };
             let server = match state.membership().server_of(node) {

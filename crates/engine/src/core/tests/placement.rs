@@ -171,3 +171,21 @@ fn a_stopping_leader_chooses_by_priority_and_does_not_get_leadership_back() {
         assert!(world.core(successor).is_leader());
     }
 }
+
+#[test]
+fn a_preferred_leader_that_has_failed_must_stay_up_ever_longer_to_get_leadership_back() {
+    let mut world = World::measured();
+    world.core(3).settings.placement.priority = 5;
+    world.pass(Millis(10_000));
+    let run_after_outage = |world: &mut World, up_ms| {
+        world.dead.insert(3);
+        world.pass(Millis(2_000));
+        world.dead.clear();
+        [1, 2].into_iter().for_each(|other| world.link(other, 3, PEER_VERSION));
+        world.pass(Millis(up_ms));
+        world.core(3).is_leader()
+    };
+    let leads =
+        [10_000, 10_000, 10_000, 25_000, 55_000, 70_000].map(|up_ms| run_after_outage(&mut world, up_ms));
+    assert_eq!(leads, [false, false, false, true, false, true]);
+}

@@ -50,6 +50,8 @@ impl Unavailability {
         } else if status.diverged {
             let summary = "its data differs from that of the other servers";
             (format!("{summary}; see its log"), summary.to_owned())
+        } else if let Some(expansion) = &status.expansion {
+            (expansion.describe(true), expansion.describe(false))
         } else if let Some(missing) = &faults.missing {
             (missing.reason(), missing.anonymous_reason())
         } else if let Some(trouble) = faults.full_log {
@@ -86,7 +88,7 @@ mod tests {
     #[test]
     fn every_state_has_a_reason_and_a_summary_without_servers() {
         type Change = fn(&mut CoreStatus, &mut Faults);
-        let cases: [(Change, &str); 10] = [
+        let cases: [(Change, &str); 11] = [
             (|_, _| {}, "it has fallen behind or lost contact with the quorum; check the network"),
             (
                 |_, faults| faults.delay = Some(DELAY.into()),
@@ -101,6 +103,13 @@ mod tests {
             (
                 |status, _| (status.serving, status.leader, status.committed) = (false, None, LogIndex(9)),
                 "it has started, but has not caught up yet;",
+            ),
+            (
+                |status, faults| {
+                    status.expansion = Some(ostler_engine::Expansion::OtherCluster(vec![1.into()]));
+                    faults.missing = MissingVoters::among(&[5, 6, 7], |id| id == 7);
+                },
+                "it has data of its own, and voters in its server.N lines belong to another cluster (server 1);",
             ),
             (|status, _| status.diverged = true, "its data differs"),
             (|_, faults| faults.blocking_disks = Some("the disk of server 1 is slow".into()), "the disk of"),

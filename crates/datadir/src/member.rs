@@ -26,6 +26,8 @@ pub struct Member<'a> {
     waits_for: &'a StartupStatus,
     /// Cluster id of the data on disk, if the data belongs to another server.
     foreign_data: Option<u64>,
+    /// Whether the `server.N` lines list other voters.
+    has_other_voters: bool,
     /// ZooKeeper data to bootstrap a cluster with, instead of an empty tree.
     pub volume: Option<Box<Volume>>,
 }
@@ -38,6 +40,7 @@ impl<'a> Member<'a> {
             server,
             waits_for,
             foreign_data: None,
+            has_other_voters: false,
             volume: None,
         }
     }
@@ -45,6 +48,11 @@ impl<'a> Member<'a> {
     /// Sets the limits of the change history during recovery.
     pub fn with_history(self, history: HistoryLimits) -> Member<'a> {
         Member { history, ..self }
+    }
+
+    /// Sets whether the `server.N` lines list other voters. If so, the unused data of a single server is discarded.
+    pub fn with_other_voters(self, has_other_voters: bool) -> Member<'a> {
+        Member { has_other_voters, ..self }
     }
 
     /// Inspects the data directories and recovers any usable data.
@@ -115,6 +123,18 @@ impl StartupHooks for Member<'_> {
         let cluster_id = recovered.data.identity.cluster_id;
         recovered.data.check_owner(self.server).inspect_err(|_| self.foreign_data = Some(cluster_id))?;
         Ok(recovered)
+    }
+
+    fn must_discard(&mut self, recovered: &Recovered) -> bool {
+        // After a take-over, missing data counts as lost.
+        let must_discard =
+            self.has_other_voters && recovered.data.is_unused() && !take_over::has_taken_over(self.config);
+        if must_discard {
+            tracing::info!(
+                "no client has written to this server while it ran alone: it starts as an empty server of the ensemble"
+            );
+        }
+        must_discard
     }
 
     fn permanent_failure(&mut self, error: &RecoveryError) -> Option<String> {

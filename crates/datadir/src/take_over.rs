@@ -75,6 +75,11 @@ pub fn is_pending(config: &DataConfig) -> bool {
         && !recovery::directories(config).0.join("identity").exists()
 }
 
+/// Whether this server's data replaces ZooKeeper's in the same directories.
+pub(crate) fn has_taken_over(config: &DataConfig) -> bool {
+    config.data_dir.join(MARKER_FILE).exists()
+}
+
 /// Reads the files of ZooKeeper, if there are any and they are to be taken over.
 pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeeperData, RecoveryError> {
     if !config.take_over_zookeeper || files(config)?.is_empty() {

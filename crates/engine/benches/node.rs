@@ -188,6 +188,7 @@ impl Server {
             replicated: Settings::default(),
             cleaner: CleanerSettings::default(),
             own_members: Default::default(),
+            adopts_all_lines: false,
             is_standalone: false,
             queue_bytes: 64 << 20,
             expiry: ExpirySettings::default(),

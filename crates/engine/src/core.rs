@@ -13,6 +13,7 @@ mod clock;
 mod disk_space;
 mod durability;
 mod edited_lines;
+mod expansion;
 mod failover;
 mod findings;
 mod install;
@@ -55,6 +56,7 @@ use clock::LogClock;
 use disk_space::DiskSpace;
 pub use disk_space::SpaceElsewhere;
 use durability::{BacklogPressure, PendingRounds};
+pub use expansion::Expansion;
 use findings::SharedFindings;
 use install::Install;
 use memory::Shortage;
@@ -82,9 +84,11 @@ pub struct CoreSettings {
     pub cleaner: CleanerSettings,
     /// Session expiry settings, used while this server leads.
     pub expiry: ExpirySettings,
-    /// This server's member entry from its configuration, or empty if it has none. A standalone server records the
-    /// entry in its state, so that others can join it. Further members, without nodes, are added when they connect.
+    /// The `server.N` lines of this server's configuration. Only its own has a node. A single server records that line in its
+    /// state, so that others can join it.
     pub own_members: BTreeMap<ServerId, Member>,
+    /// Whether a single server also records the other lines, and waits for those servers. Otherwise `reconfig` adds them.
+    pub adopts_all_lines: bool,
     /// Whether this server is configured as standalone. If it is also the only member, the membership is removed.
     pub is_standalone: bool,
     /// Capacity of the send queue to each other server, in bytes.
@@ -260,6 +264,8 @@ pub struct CoreStatus {
     pub diverged: bool,
     /// Whether this server has been removed from the ensemble.
     pub removed: bool,
+    /// The reason why this server does not serve while a single server expands.
+    pub expansion: Option<Expansion>,
     /// Changes of leader seen since the start.
     pub leader_changes: u64,
     /// Number of times that pending commands were forwarded again.
@@ -350,6 +356,7 @@ pub struct Core {
     membership: Nodes,
     reconfiguring: leadership::ReconfigProgress,
     edited_lines: edited_lines::EditedLines,
+    expansion: expansion::ExpansionProgress,
     prospects: prospects::Prospects,
     service: service::Measurements,
     placement: placement::Placement,
@@ -414,6 +421,7 @@ impl Core {
             membership: Nodes::default(),
             reconfiguring: leadership::ReconfigProgress::default(),
             edited_lines: Default::default(),
+            expansion: expansion::ExpansionProgress::new(now),
             prospects: Default::default(),
             service: Default::default(),
             placement: Default::default(),
@@ -467,6 +475,7 @@ impl Core {
         self.announce_detached(now);
         self.share_load(now);
         self.forget_added_prospects();
+        self.observe_expansion(now);
         self.measure_service(now);
     }
 
@@ -518,6 +527,7 @@ impl Core {
         self.clock.linked();
         // A linked server is initialized.
         self.unborn.remove(&server);
+        self.expansion.forget(server);
         self.link_changed(node);
         self.repeat_failure(node);
         self.replicator.unreachable(node);
@@ -547,6 +557,7 @@ impl Core {
     /// or as the replacement for its own old disk.
     pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
         self.unborn.insert(server, (node, now));
+        self.expansion.forget(server);
         self.replace(server, node, now);
     }
 
@@ -754,7 +765,8 @@ impl Core {
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
     pub fn next_deadline(&self) -> Option<MonoTime> {
-        let leader = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
+        let is_active = self.expansion.is_complete && self.may_propose();
+        let leader = self.leader.as_ref().filter(|_| is_active).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
@@ -922,7 +934,8 @@ impl Core {
         }
         // A server counts as alone only after the first entry of its term is applied. Until then the log may be ahead
         // of the state.
-        self.lease.set_alone(self.replicator.is_alone() && self.leader.is_some(), now);
+        let is_alone = self.replicator.is_alone() && self.leader.is_some();
+        self.lease.set_alone(is_alone && self.expansion.is_complete, now);
         self.can_forward = self.replicator.is_leader()
             || known.0.is_some_and(|leader| self.links.get(&leader).is_some_and(|link| link.up));
     }

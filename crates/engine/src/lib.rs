@@ -50,7 +50,9 @@ pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, ha
 pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};
-pub use core::{Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Persist, SpaceElsewhere};
+pub use core::{
+    Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Expansion, Persist, SpaceElsewhere,
+};
 pub use ensemble_view::EnsembleView;
 pub use evidence::SessionEvidence;
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
@@ -74,7 +76,7 @@ pub use peer::{
     PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
 };
 pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
-pub use replay::{DeleteRequest, Replayer, delete_requests, replay, replay_until, time_of};
+pub use replay::{DeleteRequest, Replayer, delete_requests, has_client_write, replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replayed, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
     Degradation, Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes,

@@ -94,6 +94,29 @@ pub fn time_of(entry: &LogEntry) -> Result<Option<i64>, CoreError> {
     batch.map(|batch| Some(batch.time_ms)).map_err(|error| CoreError::Entry { index: entry.index, error })
 }
 
+/// Whether an entry has a write request of a client. Only applying it shows whether the request succeeded.
+///
+/// # Errors
+/// The entry cannot be read.
+pub fn has_client_write(entry: &LogEntry) -> Result<bool, CoreError> {
+    let mut has_write = false;
+    visit_commands(entry, |command, _| has_write |= matches!(command, DecodedCommand::Write { .. }))?;
+    Ok(has_write)
+}
+
+/// Visits the commands of an entry, each with the entry's time in Unix milliseconds.
+fn visit_commands(entry: &LogEntry, mut visit: impl FnMut(DecodedCommand<'_>, i64)) -> Result<(), CoreError> {
+    if entry.kind != EntryKind::Normal || entry.data.is_empty() {
+        return Ok(());
+    }
+    let unreadable = |error| CoreError::Entry { index: entry.index, error };
+    let (mut batch, mut identities) = (Batch::parse(&entry.data).map_err(unreadable)?, AuthCache::default());
+    while let Some(command) = batch.next(&mut identities).map_err(unreadable)? {
+        visit(command, batch.time_ms);
+    }
+    Ok(())
+}
+
 /// A client's request to delete a znode. Only applying it shows whether it succeeded.
 pub struct DeleteRequest<'r> {
     pub path: &'r str,
@@ -109,13 +132,8 @@ pub struct DeleteRequest<'r> {
 /// # Errors
 /// The entry cannot be read.
 pub fn delete_requests(entry: &LogEntry, mut visit: impl FnMut(DeleteRequest<'_>)) -> Result<(), CoreError> {
-    if entry.kind != EntryKind::Normal || entry.data.is_empty() {
-        return Ok(());
-    }
-    let unreadable = |error| CoreError::Entry { index: entry.index, error };
-    let (mut batch, mut identities) = (Batch::parse(&entry.data).map_err(unreadable)?, AuthCache::default());
-    while let Some(command) = batch.next(&mut identities).map_err(unreadable)? {
-        let DecodedCommand::Write { id, auth, any_id, request, .. } = command else { continue };
+    visit_commands(entry, |command, time_ms| {
+        let DecodedCommand::Write { id, auth, any_id, request, .. } = command else { return };
         let operations = match request.to_operation(any_id) {
             Some(Operation::Multi(operations)) => operations,
             operation => operation.into_iter().collect(),
@@ -128,10 +146,9 @@ pub fn delete_requests(entry: &LogEntry, mut visit: impl FnMut(DeleteRequest<'_>
                 Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => (path, true),
                 _ => continue,
             };
-            visit(DeleteRequest { path, is_recursive, time_ms: batch.time_ms, author });
+            visit(DeleteRequest { path, is_recursive, time_ms, author });
         }
-    }
-    Ok(())
+    })
 }
 
 /// Applies the entry that follows `state` command by command, and calls `should_stop` with the state after each. Stops

@@ -144,6 +144,7 @@ mod tests {
             cleaner: Default::default(),
             expiry: Default::default(),
             own_members: Default::default(),
+            adopts_all_lines: false,
             is_standalone: true,
             queue_bytes: 0,
             ensemble: Arc::default(),

@@ -19,7 +19,9 @@ mod bootstrap;
 mod core_schedule;
 mod drained;
 mod files;
+mod former_standalone;
 mod initial_state;
+mod lines_watch;
 mod log_reads;
 mod log_space;
 mod lost_data;
@@ -36,6 +38,7 @@ pub use bootstrap::{
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};
+pub use lines_watch::{LinesRecord, LinesSettings, LinesWatch};
 pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use log_space::LogSpace;
 pub use lost_data::{LostData, SetAside};

@@ -9,6 +9,8 @@ use crate::{DataError, DataPaths, files};
 
 /// The lines with which the membership last agreed, or else those of the first start.
 pub const SERVER_LINES_FILE: &str = "ostler-server-lines";
+/// Line of that file that marks an edit which the membership has not followed yet. Release 0.4 ignores it.
+const EDITED_LINE: &str = "# edited";
 /// Marks a server that has joined an ensemble without being a member.
 const PROSPECTIVE_FILE: &str = "ostler-prospective";
 
@@ -18,15 +20,44 @@ impl DataPaths {
     /// # Errors
     /// Fails on an I/O error.
     pub fn recorded_lines(&self) -> Result<Option<ServerLines>, DataError> {
-        let text = files::read(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE))?;
-        Ok(text.map(|text| text.lines().filter_map(|line| parse_line(line, "server.")).collect()))
+        Ok(self.read_record()?.map(|(lines, _)| lines))
     }
 
-    /// # Errors
-    /// Fails on an I/O error.
-    pub fn record_lines(&self, lines: &ServerLines) -> Result<(), DataError> {
+    /// Notes the lines with which the server starts. Returns the recorded ones if an edit has to be followed. That includes an edit
+    /// that was undone, because the membership may have followed it while this server was down.
+    pub(crate) fn begin_lines(
+        &self,
+        lines: &ServerLines,
+        follows_edits: bool,
+    ) -> Result<Option<ServerLines>, DataError> {
+        match self.read_record()? {
+            Some((recorded, false)) if recorded == *lines => Ok(None),
+            Some((recorded, is_marked)) if follows_edits => {
+                if !is_marked {
+                    self.write_record(&recorded, &format!("{EDITED_LINE}\n"))?;
+                }
+                Ok(Some(recorded))
+            }
+            _ => self.record_lines(lines).map(|()| None),
+        }
+    }
+
+    pub(crate) fn record_lines(&self, lines: &ServerLines) -> Result<(), DataError> {
+        self.write_record(lines, "")
+    }
+
+    /// Returns the recorded lines, and whether they are marked as edited.
+    fn read_record(&self) -> Result<Option<(ServerLines, bool)>, DataError> {
+        let text = files::read(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE))?;
+        Ok(text.map(|text| {
+            let lines = text.lines().filter_map(|line| parse_line(line, "server.")).collect();
+            (lines, text.lines().any(|line| line == EDITED_LINE))
+        }))
+    }
+
+    fn write_record(&self, lines: &ServerLines, end: &str) -> Result<(), DataError> {
         let text: String = lines.iter().map(|(server, spec)| format!("server.{server}={spec}\n")).collect();
-        Ok(files::write(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE), &text)?)
+        Ok(files::write(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE), &(text + end))?)
     }
 
     /// # Errors
@@ -70,7 +101,12 @@ mod tests {
         let line = |id: u8, text| (id.into(), ServerSpec::parse(text).unwrap());
         let lines = ServerLines::from([line(1, "a:1:2|[::1]:3:4;5"), line(2, "b:1:2:observer")]);
         paths.record_lines(&lines).unwrap();
-        assert_eq!(paths.recorded_lines().unwrap(), Some(lines));
+        assert_eq!(paths.recorded_lines().unwrap(), Some(lines.clone()));
+        let edited = ServerLines::from([line(1, "a:1:2")]);
+        let is_edit = |lines, follows_edits| paths.begin_lines(lines, follows_edits).unwrap().is_some();
+        assert_eq!([is_edit(&lines, true), is_edit(&edited, true)], [false, true]);
+        assert!(is_edit(&lines, true), "the membership may have followed the edit");
+        assert_eq!([is_edit(&lines, false), is_edit(&lines, true)], [false, false]);
         for is_prospective in [true, false] {
             paths.set_prospective(is_prospective).unwrap();
             assert_eq!(paths.is_prospective().unwrap(), is_prospective);

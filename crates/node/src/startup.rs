@@ -19,6 +19,7 @@ use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_i
 
 /// Marker file of an uninitialized directory.
 const UNINITIALIZED_FILE: &str = "unborn";
+const IDENTITY_FILE: &str = "identity";
 /// File in the snapshot directory that holds the servers' shared secret. It is removed or set aside together with the
 /// data.
 pub const SECRET_FILE: &str = "quorum-secret";
@@ -64,6 +65,11 @@ pub trait StartupHooks {
 
     /// Verifies and loads the data, or creates new data with the identity `fresh`.
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Self::Data, Self::Error>;
+
+    /// Whether to discard the data and start as an empty server; see [`Recovered::is_unused`](crate::Recovered::is_unused).
+    fn must_discard(&mut self, _data: &Self::Data) -> bool {
+        false
+    }
 
     /// Returns the reason if `error` means that the data is permanently unusable; see [`DataPaths::permanent_failure`].
     fn permanent_failure(&mut self, error: &Self::Error) -> Option<String>;
@@ -149,12 +155,21 @@ impl DataPaths {
                 dir_state: DataDirState::Empty(data_dir),
             }));
         }
-        if let Some(lost) = lost.filter(|lost| lost.is_void) {
+        if let Some(lost) = lost.take_if(|lost| lost.is_void) {
             return Ok(StartupState::Uninitialized(rejoining(lost, Some(data_dir))));
         }
         hooks.check_may_start()?;
         let fresh = Identity::for_new_cluster(hooks.random_id(), hooks.random_id());
+        let snapshot_dir = data_dir.snapshot_dir().to_owned();
         match hooks.read(data_dir, fresh) {
+            Ok(data) if lost.is_none() && hooks.must_discard(&data) => {
+                // A new node id, because hosts that were cloned from one image share the old one. The data remains valid
+                // until its identity is removed, and from then on counts as the leftover of an interrupted bootstrap.
+                self.write_uninitialized_marker(&snapshot_dir, NodeId(fresh.node_id))?;
+                files::remove(&*self.disk, &snapshot_dir.join(IDENTITY_FILE)).map_err(DataError::from)?;
+                drop(data);
+                self.start(hooks)
+            }
             Ok(data) => {
                 self.remove_new_ensemble_file()?;
                 Ok(StartupState::Data(data))
@@ -242,8 +257,8 @@ impl DataPaths {
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_leftover = |name: &String| {
-                ["identity", SECRET_FILE].contains(&name.as_str())
-                    || [".wal", ".snap", ".tmp"].iter().any(|kind| name.ends_with(kind))
+                [IDENTITY_FILE, SECRET_FILE].contains(&name.as_str())
+                    || [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };
             for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_leftover(name)) {
                 files::remove(&*self.disk, &directory.join(name))?;
@@ -257,7 +272,11 @@ impl DataPaths {
     /// # Errors
     /// Fails on an I/O error.
     pub fn mark_uninitialized(&self, data_dir: &DataDir, node: NodeId) -> Result<(), DataError> {
-        let file = data_dir.snapshot_dir().join(UNINITIALIZED_FILE);
+        self.write_uninitialized_marker(data_dir.snapshot_dir(), node)
+    }
+
+    fn write_uninitialized_marker(&self, snapshot_dir: &Path, node: NodeId) -> Result<(), DataError> {
+        let file = snapshot_dir.join(UNINITIALIZED_FILE);
         Ok(files::write(&*self.disk, &file, &format!("{:016x}\n", node.0))?)
     }
 
@@ -357,6 +376,7 @@ mod tests {
         last_id: u64,
         aside: Vec<SetAside>,
         may_go_on: bool,
+        must_discard: bool,
     }
 
     impl StartupHooks for Server {
@@ -384,6 +404,10 @@ mod tests {
             crate::recovery::recover_unapplied(data_dir, ExpectIdentity::OrCreate(fresh), self.paths.log)
         }
 
+        fn must_discard(&mut self, _: &Recovered) -> bool {
+            self.must_discard
+        }
+
         fn permanent_failure(&mut self, error: &DataError) -> Option<String> {
             self.paths.permanent_failure(error)
         }
@@ -400,7 +424,7 @@ mod tests {
             data_log_dir: data_log_dir.into(),
             log: LogOptions::with_segment_bytes(4096),
         };
-        Server { paths, last_id, aside: Vec::new(), may_go_on: true }
+        Server { paths, last_id, aside: Vec::new(), may_go_on: true, must_discard: false }
     }
 
     impl Server {
@@ -499,6 +523,41 @@ mod tests {
             }
         }
         assert_eq!(outcomes, BTreeSet::from(["initialized", "uninitialized"]));
+    }
+
+    #[test]
+    fn crash_while_discarding_unused_data_leaves_all_of_it_or_a_new_server() {
+        let mut outcomes = BTreeSet::new();
+        for log_dir in ["/data", "/log"] {
+            let standalone = SimDisk::new(1);
+            server(&standalone, log_dir, 100).write_entries();
+            for (seed, operation) in (0..).map(|seed| (seed, seed / 4)) {
+                let disk = standalone.fork();
+                let mut first = Server { must_discard: true, ..server(&disk, log_dir, 200) };
+                disk.fail_at(operation, Fault::Crash);
+                drop(first.paths.clone().start(&mut first));
+                let has_crashed = disk.crashed();
+                disk.power_cut(seed);
+                let mut next = server(&disk, log_dir, 300);
+                match next.start() {
+                    StartupState::Data(data) => {
+                        assert_eq!((data.identity, data.last().0, has_crashed), (OLD, 3, true))
+                    }
+                    StartupState::Uninitialized(unborn) => {
+                        assert!(
+                            unborn.prior_data == PriorData::New && unborn.node.0 != OLD.node_id,
+                            "seed {seed}"
+                        );
+                        assert_eq!(next.begin_life(unborn, false).unwrap().last().0, 0, "seed {seed}");
+                        outcomes.insert(has_crashed);
+                    }
+                }
+                if !has_crashed {
+                    break;
+                }
+            }
+        }
+        assert_eq!(outcomes.len(), 2);
     }
 
     #[test]

@@ -147,6 +147,11 @@ impl Dialer {
             Ok(connection) => connection,
             Err(DialError::SecretSent { .. }) => return Attempt::HandshakeOnly,
             Err(error) => {
+                if let DialError::RefusedByThem { refusal, .. } = &error
+                    && refusal.code == RefusalCode::OtherCluster
+                {
+                    self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id });
+                }
                 self.log_failure(&error);
                 return Attempt::Failed;
             }

@@ -46,6 +46,8 @@ pub enum PeerEvent {
     },
     /// A server of another cluster connected and was refused. Repeats with each attempt.
     Elsewhere { server_id: ServerId, cluster_id: u64 },
+    /// The server at the address of `server_id` belongs to another cluster. Repeats with each attempt to dial it.
+    OtherCluster { server_id: ServerId },
     /// Frames were received.
     Frames {
         server_id: ServerId,

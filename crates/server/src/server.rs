@@ -280,6 +280,7 @@ impl Server {
         started: MonoTime,
     ) -> Result<(Server, Parts), StartError> {
         let Recovered { data, snapshot_took } = recovered;
+        let adopts_all_lines = settings::adopts_all_lines(&config, &data);
         let ostler_node::Recovered {
             data_dir,
             identity,
@@ -315,7 +316,8 @@ impl Server {
         let pace = BandwidthLimit::new(config.snapshot_bytes_per_second);
         let archive = SnapshotDownloads::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
-        let recovered = RecoveredState { identity, log_tail, replayed, offer, membership, store };
+        let recovered =
+            RecoveredState { identity, log_tail, replayed, offer, membership, adopts_all_lines, store };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
         let mut consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
         if let Some(reader) = log_reads {

@@ -110,6 +110,18 @@ impl State {
         self.tree.znodes.len() + 1
     }
 
+    /// Whether no client has ever changed the tree. A znode that was created and deleted again counts as a change.
+    pub fn is_unwritten(&self) -> bool {
+        let is_unchanged = |(path, aversion): (&str, i32)| {
+            // The server sets the version of `/zookeeper/config` to -1.
+            self.lookup(path).is_some_and(|znode| {
+                znode.next_number() == 0 && znode.stat().version <= 0 && znode.stat().aversion == aversion
+            })
+        };
+        let built_in = [("/", 0), ("/zookeeper", 0), ("/zookeeper/quota", 0), ("/zookeeper/config", -1)];
+        self.node_count() == State::new().node_count() && built_in.into_iter().all(is_unchanged)
+    }
+
     /// Number of znodes owned by sessions.
     pub fn ephemeral_count(&self) -> usize {
         self.tree.ephemeral_count()

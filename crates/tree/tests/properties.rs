@@ -29,6 +29,19 @@ proptest! {
         agreement::compare(&steps);
     }
 
+    /// No change is mistaken for an unwritten tree, even if it is undone.
+    #[test]
+    fn a_tree_is_unwritten_until_it_changes(steps in prop::collection::vec(step(), 1..12)) {
+        let mut state = world();
+        let (digest, mut has_changed) = (state.tree_digest(), false);
+        for step in &steps {
+            has_changed |= take(&mut state, step).is_some_and(|(_, changes)| !changes.is_empty());
+            has_changed |= state.tree_digest() != digest;
+            prop_assert!(!has_changed || !state.is_unwritten(), "{step:?}");
+        }
+        prop_assert!(world().is_unwritten());
+    }
+
     /// A multi that fails leaves no trace but its zxid and sequence.
     #[test]
     fn a_failed_multi_leaves_no_trace(

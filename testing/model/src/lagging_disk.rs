@@ -73,15 +73,24 @@ impl fmt::Display for Property {
 /// One step. Numbers are servers, and `voters` is a bit set.
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
-    Elect { candidate: usize, voters: u8 },
+    Elect {
+        candidate: usize,
+        voters: u8,
+    },
     Propose(usize),
-    Replicate { leader: usize, to: usize },
+    Replicate {
+        leader: usize,
+        to: usize,
+    },
     Fsync(usize),
     Commit(usize),
     Snapshot,
     PowerCut(usize),
     /// A power cut that keeps the first `entries` of the log in memory, but not its commit index.
-    TornWrite { server: usize, entries: usize },
+    TornWrite {
+        server: usize,
+        entries: usize,
+    },
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]

@@ -465,6 +465,7 @@ impl Server {
             cleaner,
             expiry: self.bounds.expiry.clone(),
             own_members: BTreeMap::new(),
+            adopts_all_lines: false,
             is_standalone: false,
             queue_bytes,
             ensemble,

@@ -19,7 +19,7 @@ const CAUGHT_UP_ENTRIES: u64 = 1_024;
 const RECONFIG_TIMEOUT_MS: Millis = Millis(30_000);
 /// Time after an election during which the leader may not have links to all running servers yet.
 const NEW_LEADER_MS: Millis = Millis(2_000);
-/// Time that a reconfig waits for all its servers. After that, a majority of them is enough.
+/// Time that a reconfig waits for servers that are running but have not joined. After that, a majority of its servers is enough.
 const AWAIT_ABSENT_MS: Millis = Millis(5_000);
 /// Validity period of an uninitialized server's announcement.
 pub(super) const ANNOUNCEMENT_TTL_MS: Millis = Millis(5_000);
@@ -41,6 +41,7 @@ pub(super) struct ReconfigProgress {
     pub(super) since: MonoTime,
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
+    accepted_at: MonoTime,
     /// Time of the next periodic check, and the applied index at the last check.
     next_check: MonoTime,
     seen: LogIndex,
@@ -74,44 +75,52 @@ impl Core {
 
     /// Starts the leader's tasks. Called when the first entry of the term is applied.
     pub(super) fn become_leader(&mut self, now: MonoTime) {
-        let feature_level = self.feature_level();
-        let state = self.replica.state().read();
+        self.start_leader_tasks(now);
+        self.replica.silence.detached.repeat_to(self.replicator.node_id());
+        self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
+        let may_serve = self.complete_expansion(now);
+        if self.replicator.is_alone() {
+            self.adopt_own_lines();
+            if may_serve {
+                self.replica.register();
+            }
+        }
+    }
+
+    /// Starts session expiry and the cleaner. Every session gets a full timeout.
+    fn start_leader_tasks(&mut self, now: MonoTime) {
         let mut leader = Leader::new(
             self.replica.slot(),
-            &Settings { feature_level, ..self.settings.replicated },
+            &Settings { feature_level: self.feature_level(), ..self.settings.replicated },
             self.settings.cleaner.clone(),
             &self.settings.expiry,
-            &state,
+            &self.replica.state().read(),
             now,
         );
         leader.expiry.shortest_lease = self.lease.shortest();
         leader.expiry.earlier_leases = EarlierLeases::new(self.replicator.node_id(), &self.membership.voters);
-        let has_members = !state.membership().members.is_empty();
-        let grows = state.membership().members.len() == 1 && self.settings.own_members.len() > 1;
+        self.leader = Some(leader);
+        self.has_leader_work = true;
+    }
+
+    /// Makes the membership of a single server match its configuration.
+    fn adopt_own_lines(&mut self) {
+        let state = self.replica.state().read();
+        let count = state.membership().members.len();
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
         drop(state);
-        self.leader = Some(leader);
-        self.replica.silence.detached.repeat_to(self.replicator.node_id());
-        self.has_leader_work = true;
-        self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
-        if self.replicator.is_alone() {
-            if has_members && self.settings.is_standalone {
-                // The client of the pending reconfig is still waiting for a reply.
-                if let Some(begun) = pending {
-                    self.own_command(&Command::AbandonReconfig {
-                        begun,
-                        error: ErrorCode::NewConfigNoQuorum,
-                    });
-                }
-                self.own_command(&Command::ForgetMembers);
-            } else if grows || !has_members && !self.settings.own_members.is_empty() {
-                if grows {
-                    self.own_command(&Command::ForgetMembers);
-                }
-                let members = self.settings.own_members.clone();
-                self.own_command(&Command::AdoptMembers { members });
+        let mut members = self.settings.own_members.clone();
+        members.retain(|_, member| self.settings.adopts_all_lines || member.node.is_some());
+        let grows = count == 1 && members.len() > 1;
+        if count > 0 && self.settings.is_standalone || grows {
+            // The client of the pending reconfig is still waiting for a reply.
+            if let Some(begun) = pending {
+                self.own_command(&Command::AbandonReconfig { begun, error: ErrorCode::NewConfigNoQuorum });
             }
-            self.replica.register();
+            self.own_command(&Command::ForgetMembers);
+        }
+        if grows || count == 0 && !members.is_empty() {
+            self.own_command(&Command::AdoptMembers { members });
         }
     }
 
@@ -131,7 +140,8 @@ impl Core {
     /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
     pub(super) fn run_leader_tasks(&mut self, now: MonoTime, wall_ms: i64) {
         let state = self.replica.state().clone();
-        let may_propose = self.may_propose();
+        // No client can renew its session during an expansion.
+        let may_propose = self.may_propose() && self.expansion.is_complete;
         if self.leader.is_none() {
             return;
         }
@@ -145,6 +155,9 @@ impl Core {
             self.effects.push(super::CoreEffect::Notice(super::CoreNotice::ExpiryAlarm(alarm)));
         }
         leader.collect_own(&mut self.batch);
+        if !self.expansion.is_complete && self.complete_expansion(now) {
+            self.start_leader_tasks(now);
+        }
         self.change_membership(now);
     }
 
@@ -160,6 +173,13 @@ impl Core {
             return;
         }
         let begun = members.pending.as_ref().map(|pending| pending.begun);
+        if self.must_delay_expansion(members, now) {
+            drop(state);
+            if begun.is_none() {
+                self.follow_edited_lines(now);
+            }
+            return;
+        }
         let step = match self.next_step(&self.prospects.hide(members, now), now) {
             NextStep::Idle => self.prospects.next_step(members, now).unwrap_or(NextStep::Idle),
             step => step,
@@ -167,6 +187,7 @@ impl Core {
         // As in ZooKeeper: a change is refused before it begins if half of its voters are not connected.
         let is_new_change = begun.is_some() && begun != self.reconfiguring.accepted;
         let has_quorum = !is_new_change
+            || !self.expansion.is_complete
             || members.has_target_quorum(|slot| self.is_reachable(members, members.id_of(slot), now));
         drop(state);
         if begun.is_none() {
@@ -178,6 +199,9 @@ impl Core {
                 self.abandon(begun, now);
             }
             return;
+        }
+        if is_new_change {
+            self.reconfiguring.accepted_at = now;
         }
         self.reconfiguring.accepted = begun;
         if self.take_step(step, begun, now) {
@@ -209,17 +233,26 @@ impl Core {
     fn next_step(&self, members: &Membership, now: MonoTime) -> NextStep {
         let last = self.replicator.last().0;
         let matched = self.matched();
-        let waited = self.reconfiguring.waiting_since.map_or(Millis::ZERO, |since| now.since(since));
-        members.next_step(
-            self.replicator.node_id(),
-            |slot| self.node_of(members.id_of(slot), now),
-            // A node with an empty log is never caught up, however short the leader's log is.
-            |node| {
-                let matched = matched.get(&node).map_or(0, |matched| matched.0);
-                matched > 0 && matched + CAUGHT_UP_ENTRIES >= last.0
-            },
-            waited < AWAIT_ABSENT_MS,
-        )
+        let step = |await_absent| {
+            members.next_step(
+                self.replicator.node_id(),
+                |slot| self.node_of(members.id_of(slot), now),
+                // A node with an empty log is never caught up, however short the leader's log is.
+                |node| {
+                    let matched = matched.get(&node).map_or(0, |matched| matched.0);
+                    matched > 0 && matched + CAUGHT_UP_ENTRIES >= last.0
+                },
+                await_absent,
+            )
+        };
+        let ReconfigProgress { accepted, accepted_at, .. } = self.reconfiguring;
+        let is_early = accepted != members.pending.as_ref().map(|pending| pending.begun)
+            || now.since(accepted_at) < AWAIT_ABSENT_MS;
+        let is_running = |&slot: &Slot| self.is_reachable(members, members.id_of(slot), now);
+        match step(is_early) {
+            NextStep::Wait { absent, .. } if is_early && !absent.iter().any(is_running) => step(false),
+            step => step,
+        }
     }
 
     /// Returns the match index of each other node.
@@ -263,7 +296,7 @@ impl Core {
     }
 
     /// Returns the node id of a server that is connected, or that has recently announced itself as uninitialized.
-    fn node_of(&self, server: ServerId, now: MonoTime) -> Option<NodeId> {
+    pub(super) fn node_of(&self, server: ServerId, now: MonoTime) -> Option<NodeId> {
         let linked = self.links.iter().find(|(_, link)| link.up && link.server == server);
         let unborn = self.unborn.get(&server);
         let unborn = unborn.filter(|(_, heard)| now.since(*heard) < ANNOUNCEMENT_TTL_MS);

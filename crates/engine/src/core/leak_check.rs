@@ -52,6 +52,7 @@ impl Core {
             placement: _,
             // At most one entry for each server.
             edited_lines: _,
+            expansion: _,
             prospects: _,
             has_leader_work: _,
             applied: _,

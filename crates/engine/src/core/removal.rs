@@ -18,7 +18,7 @@ impl Core {
     /// Caches Raft's current voters and learners.
     pub(super) fn note_membership(&mut self) {
         self.membership = self.replicator.membership();
-        self.lease.set_node(self.is_node());
+        self.lease.set_node(self.is_node() && self.status.expansion.is_none());
     }
 
     /// Detects whether the entries just applied have removed or added this server.

@@ -261,7 +261,10 @@ impl Core {
             }
             let ConfirmedContact { at, commit, barriers } =
                 self.contact.reached.pop_front().expect("the queue is not empty");
-            if !self.status.diverged && !self.status.removed {
+            // A leader completes an expansion among its own tasks.
+            let may_serve =
+                if self.leader.is_some() { self.expansion.is_complete } else { self.complete_expansion(now) };
+            if may_serve && !self.status.diverged && !self.status.removed {
                 debug_assert!(
                     commit <= self.applied,
                     "invariant 8b: contact counts only once its commit index is applied"
@@ -274,8 +277,10 @@ impl Core {
                 self.lease.renew(at);
             }
             self.pass_barriers(barriers);
-            // Everything logged before this server joined is applied, so its earlier boot numbers are known.
-            self.replica.register();
+            if may_serve {
+                // Everything logged before this server joined is applied, so its earlier boot numbers are known.
+                self.replica.register();
+            }
         }
     }
 
@@ -306,7 +311,9 @@ impl Core {
                 merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
                 self.pass_barriers(barriers);
             }
-            self.replica.register();
+            if self.expansion.is_complete {
+                self.replica.register();
+            }
             return;
         }
         if now < self.contact.next_round() {

@@ -5,6 +5,7 @@ mod agreement;
 mod clients;
 mod clock;
 mod disk_space;
+mod expansion;
 mod failover;
 mod findings;
 mod forwarding;
@@ -121,6 +122,7 @@ fn replayed(ids: &BTreeSet<u64>, id: u64, entries: &[LogEntry], recovered: Recov
         cleaner: CleanerSettings::default(),
         expiry: ExpirySettings::default(),
         own_members: BTreeMap::new(),
+        adopts_all_lines: false,
         is_standalone: false,
         queue_bytes: 64 << 20,
         ensemble: Arc::default(),

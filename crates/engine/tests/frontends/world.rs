@@ -315,6 +315,7 @@ impl World {
             cleaner: CleanerSettings::default(),
             expiry: ExpirySettings::default(),
             own_members: options.is_ensemble.then(own_member).into_iter().collect(),
+            adopts_all_lines: false,
             is_standalone: false,
             queue_bytes: 64 << 20,
             ensemble: ensemble.clone(),

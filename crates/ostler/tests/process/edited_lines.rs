@@ -81,6 +81,24 @@ fn three_servers_grow_to_five_and_shrink_again() {
 }
 
 #[test]
+fn an_edit_that_is_undone_halfway_returns_to_the_old_members() {
+    let (three, five) = ([1, 2, 3], [1, 2, 3, 4, 5]);
+    let mut ensemble = Ensemble::new(5);
+    ensemble.form(&three, NO_RECONFIG);
+    for id in [4, 5] {
+        start_with(&mut ensemble, id, &five, NO_RECONFIG);
+    }
+    for id in [1, 2] {
+        restart_with(&mut ensemble, id, &five);
+    }
+    wait_for("five members", || ensemble.members(3) == five);
+    for id in three {
+        restart_with(&mut ensemble, id, &three);
+    }
+    wait_for("three members", || ensemble.members(1) == three);
+}
+
+#[test]
 fn lines_that_differed_before_an_upgrade_are_followed_only_on_request() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], NO_RECONFIG);
@@ -89,12 +107,12 @@ fn lines_that_differed_before_an_upgrade_are_followed_only_on_request() {
         fs::remove_file(record).unwrap();
         restart_with(&mut ensemble, *id, &[1, 2]);
     }
-    for (id, record) in &records {
+    for (id, _) in &records {
         wait_for_srvr(&ensemble, *id, "empty the file ostler-server-lines");
         assert_eq!(ensemble.members(*id), [1, 2, 3]);
-        fs::write(record, "").unwrap();
-        restart_with(&mut ensemble, *id, &[1, 2]);
     }
+    fs::write(&records[0].1, "").unwrap();
+    restart_with(&mut ensemble, 1, &[1, 2]);
     wait_for("two members", || ensemble.members(1) == [1, 2]);
 }
 

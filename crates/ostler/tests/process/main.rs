@@ -20,6 +20,7 @@ mod ensemble_disk_full;
 mod ensemble_disks;
 mod ensemble_failover;
 mod exactly_once;
+mod former_standalone;
 mod gate;
 mod history;
 mod io_threads;

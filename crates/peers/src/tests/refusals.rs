@@ -27,7 +27,7 @@ fn saying(myself: Myself) -> Server {
 #[test]
 fn another_cluster() {
     let log = Log::start();
-    let (mut dialed, dialing) = (Server::new(1), saying(Myself { cluster_id: Some(0xc2), ..myself(2) }));
+    let (mut dialed, mut dialing) = (Server::new(1), saying(Myself { cluster_id: Some(0xc2), ..myself(2) }));
     refused(
         &log,
         &dialed,
@@ -41,6 +41,11 @@ fn another_cluster() {
         _ => None,
     });
     assert_eq!(elsewhere, (2.into(), 0xc2));
+    let refused_by = dialing.wait("OtherCluster", |event| match *event {
+        PeerEvent::OtherCluster { server_id } => Some(server_id),
+        _ => None,
+    });
+    assert_eq!(refused_by, 1.into());
 }
 
 #[test]

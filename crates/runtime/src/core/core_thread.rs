@@ -11,7 +11,8 @@ use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
 use ostler_engine::{
-    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, LINES_VERSION, Recorder, SessionEnd, SharedState,
+    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, LINES_VERSION, Recorder, SessionEnd,
+    SharedState,
 };
 use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use crate::combiner::{CoreTask, FollowUp, RunBy};
 use crate::core::peer_addresses::PeerAddressBook;
 use crate::core::rejoin::Rejoin;
-use crate::core::server_lines::LinesWatch;
+use crate::core::server_lines::LinesTask;
 use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
@@ -104,7 +105,9 @@ pub struct CoreThread {
     workers: Vec<WorkerHandle>,
     peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     membership: MembershipWatch,
-    lines: Option<LinesWatch>,
+    lines: Option<LinesTask>,
+    /// The last reason that `log_expansion` has seen.
+    expansion: Option<Expansion>,
     status: Arc<Mutex<CoreStatus>>,
     stats: Arc<CoreStats>,
     recorder: Arc<Recorder>,
@@ -178,6 +181,7 @@ impl CoreThread {
             stats,
             recorder,
             lines: None,
+            expansion: None,
             newest_ms: i64::MAX,
             timer: EntryTimer::default(),
             serving: Some(serving),
@@ -192,7 +196,7 @@ impl CoreThread {
     }
 
     /// Sets the `server.N` lines that are compared with the membership.
-    pub fn watch_lines(&mut self, lines: Option<LinesWatch>) {
+    pub fn watch_lines(&mut self, lines: Option<LinesTask>) {
         self.lines = lines;
     }
 
@@ -240,6 +244,7 @@ impl CoreTask for CoreThread {
             self.purge_log();
             self.watch_membership();
             self.check_lines(now);
+            self.log_expansion();
             if let Some((peers, address_book)) = &self.peers {
                 address_book.update_peers(peers);
             }
@@ -399,7 +404,7 @@ impl CoreThread {
                         if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
                     (None, true) => {
                         self.core.uninitialized_peer(from.server_id, NodeId(from.node_id), now);
-                        if self.lines.as_ref().is_some_and(LinesWatch::admits_prospects)
+                        if self.lines.as_ref().is_some_and(LinesTask::admits_prospects)
                             && hello.versions.newest >= LINES_VERSION
                             && ostler_node::may_be_prospective(&from.members)
                         {
@@ -413,6 +418,7 @@ impl CoreThread {
             PeerEvent::Elsewhere { server_id, cluster_id } => {
                 self.rejoin.is_elsewhere(server_id, cluster_id, &self.core.status());
             }
+            PeerEvent::OtherCluster { server_id } => self.core.peer_in_other_cluster(server_id, now),
             PeerEvent::Frames { server_id, node_id, frames, credit } => {
                 let node = NodeId(node_id);
                 self.servers.insert(node, server_id);
@@ -473,10 +479,19 @@ impl CoreThread {
     }
 
     fn check_lines(&mut self, now: MonoTime) {
-        if let Some(lines) = self.lines.as_mut().filter(|it| it.is_due(now)) {
-            let is_serving = self.core.is_serving();
-            lines.compare(self.state.read().membership(), is_serving, self.resources.faults(), now);
-            lines.announce(&mut self.core, now);
+        if let Some(lines) = &mut self.lines {
+            lines.run_if_due(&mut self.core, &self.state, self.resources.faults(), now);
+        }
+    }
+
+    /// Logs a new reason for waiting in the expansion of a single server.
+    fn log_expansion(&mut self) {
+        let expansion = self.status.lock().expansion.clone().filter(|it| *it != Expansion::Discovering);
+        if expansion != self.expansion {
+            expansion
+                .iter()
+                .for_each(|it| tracing::warn!("this server does not serve: {}", it.describe(true)));
+            self.expansion = expansion;
         }
     }
 

@@ -39,6 +39,8 @@ struct Published {
     own: Vec<ServerSpec>,
     /// The other servers that had a line.
     members: BTreeSet<ServerId>,
+    /// Whether any other server has had one since the start.
+    has_had_others: bool,
 }
 
 impl PeerAddressBook {
@@ -79,6 +81,9 @@ impl PeerAddressBook {
             .lock()
             .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
         published.members = lines.keys().copied().collect();
+        published.has_had_others |= !lines.is_empty();
+        // A single server dials the configured ones too, to find out whether they belong to another cluster.
+        let lines = published.has_had_others.then_some(lines);
         let targets = self.targets(lines, &own, &published.targets);
         if published.targets != targets {
             published.targets.clone_from(&targets);
@@ -93,19 +98,18 @@ impl PeerAddressBook {
         }
     }
 
-    /// Returns the addresses of the other servers: first from the membership (`lines`), then announced ones, then
+    /// Returns the addresses of the other servers: first from the membership (`lines`) or else the configuration, then announced ones, then
     /// earlier ones. `own` holds this server's lines, and `before` the current targets.
     fn targets(
         &self,
-        lines: BTreeMap<ServerId, Vec<ServerSpec>>,
+        lines: Option<BTreeMap<ServerId, Vec<ServerSpec>>>,
         own: &[ServerSpec],
         before: &[PeerTarget],
     ) -> Vec<PeerTarget> {
         let configured = self.config.servers.iter().filter(|(server, _)| **server != self.config.server_id);
         let configured: BTreeMap<ServerId, Vec<PeerAddress>> =
             configured.map(|(&server, spec)| (server, quorum_addresses(spec))).collect();
-        let is_known = !lines.is_empty() || !own.is_empty();
-        let mut now: BTreeMap<ServerId, Vec<PeerAddress>> = if is_known {
+        let mut now: BTreeMap<ServerId, Vec<PeerAddress>> = if let Some(lines) = lines {
             lines
                 .iter()
                 .map(|(&server, lines)| (server, lines.iter().flat_map(quorum_addresses).collect()))
@@ -318,17 +322,18 @@ pub(crate) mod tests {
             ])
         };
         let own = [spec("a:1:9")];
-        let before = address_book.targets(BTreeMap::new(), &[], &[]);
+        let before = address_book.targets(None, &[], &[]);
         assert_eq!(shown(&before), ["2 b:1", "3 c:1"], "as configured, while nothing else is known");
-        let proposed = address_book.targets(lines(&["b:2:9", "b:1:9"], "c:1:9"), &own, &before);
+        let proposed = address_book.targets(Some(lines(&["b:2:9", "b:1:9"], "c:1:9")), &own, &before);
         assert_eq!(shown(&proposed), ["2 b:2 b:1", "3 c:1"]);
-        let done = address_book.targets(lines(&["b:2:9"], "c:1:9"), &own, &proposed);
+        let done = address_book.targets(Some(lines(&["b:2:9"], "c:1:9")), &own, &proposed);
         assert_eq!(done, proposed, "a server may not have opened the new one yet");
-        let swapped = address_book.targets(lines(&["c:1:9"], "b:1:9"), &own, &done);
+        let swapped = address_book.targets(Some(lines(&["c:1:9"], "b:1:9")), &own, &done);
         assert_eq!(shown(&swapped), ["2 c:1 b:2", "3 b:1"], "the old one is another server's by now");
-        let removed = address_book.targets(BTreeMap::from([(3.into(), vec![spec("b:1:9")])]), &own, &swapped);
+        let removed =
+            address_book.targets(Some(BTreeMap::from([(3.into(), vec![spec("b:1:9")])])), &own, &swapped);
         assert_eq!(shown(&removed), ["3 b:1 c:1"]);
-        assert_eq!(address_book.targets(BTreeMap::new(), &own, &removed), [], "it is the only member");
+        assert_eq!(address_book.targets(Some(BTreeMap::new()), &own, &removed), [], "it is the only member");
     }
 
     #[test]
@@ -373,7 +378,7 @@ pub(crate) mod tests {
             |line: &str| address_book.announced.lock().insert(3.into(), quorum_addresses(&spec(line)));
         announce("c:5:9");
         let lines = BTreeMap::from([(2.into(), vec![spec("b:1:9")]), (3.into(), vec![spec("c:1:9")])]);
-        assert_eq!(shown(&address_book.targets(lines, &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
+        assert_eq!(shown(&address_book.targets(Some(lines), &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
     }
 
     #[test]
@@ -468,7 +473,7 @@ pub(crate) mod tests {
     #[test]
     fn only_so_many_addresses_of_a_server_are_tried() {
         let many = (1..=20).map(|port| spec(&format!("b:{port}:99"))).collect();
-        let targets = address_book().targets(BTreeMap::from([(2.into(), many)]), &[], &[]);
+        let targets = address_book().targets(Some(BTreeMap::from([(2.into(), many)])), &[], &[]);
         assert_eq!(targets[0].addresses.len(), MAX_ADDRESSES);
     }
 }

@@ -14,7 +14,7 @@ use ostler_replication::{
 use ostler_runtime::core::core_thread::{CoreParts, CoreThread};
 use ostler_runtime::core::peer_addresses::PeerAddressBook;
 use ostler_runtime::core::rejoin::Rejoin;
-use ostler_runtime::core::server_lines::LinesWatch;
+use ostler_runtime::core::server_lines::LinesTask;
 use ostler_runtime::disk::log_writer::LogWriterHandle;
 use ostler_runtime::disk::membership_writer::{self, MembershipWriter};
 use ostler_runtime::disk::snapshots::SnapshotJob;
@@ -48,6 +48,7 @@ pub(super) struct RecoveredState {
     /// The snapshot that the state was restored from. It can be sent to other servers.
     pub(super) offer: Option<SnapshotOffer>,
     pub(super) membership: Nodes,
+    pub(super) adopts_all_lines: bool,
     pub(super) store: SnapshotStore,
 }
 
@@ -68,14 +69,15 @@ impl Consensus {
         workers: &Workers,
         channels: Channels,
     ) -> Result<Consensus, RecoveryError> {
-        let RecoveredState { identity, log_tail, replayed, offer, membership, store } = recovered;
+        let RecoveredState { identity, log_tail, replayed, offer, membership, adopts_all_lines, store } =
+            recovered;
         let replicator = replicator(config, identity, log_tail, offer, membership)?;
         let (serving_sender, serving) = sync_channel(1);
         let replica =
             Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone())
                 .after_replay(replayed)
                 .with_random_first_boot(ostler_platform::random::random_id());
-        let settings = core_settings(config, shared, NodeId(identity.node_id));
+        let settings = core_settings(config, shared, NodeId(identity.node_id), adopts_all_lines);
         let frontends = workers.workers.len();
         let core = Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());
         let status = Arc::new(Mutex::new(core.status()));
@@ -100,7 +102,7 @@ impl Consensus {
             rejoin: Rejoin::new(config)?,
             serving: serving_sender,
         });
-        core.watch_lines(LinesWatch::open(config, clock::now()));
+        core.watch_lines(LinesTask::open(config, clock::now()));
         Ok(Consensus { core, membership_writer, serving, status, stats })
     }
 }

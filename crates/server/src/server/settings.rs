@@ -12,6 +12,7 @@ use ostler_peers::SharedSecrets;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_storage::Identity;
 use ostler_tree::{Member, Settings};
+use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
 use ostler_wire::Limits;
@@ -124,7 +125,12 @@ pub(super) fn replica_settings(config: &ServerConfig, shared: &Shared) -> Replic
     }
 }
 
-pub(super) fn core_settings(config: &ServerConfig, shared: &Shared, node_id: NodeId) -> CoreSettings {
+pub(super) fn core_settings(
+    config: &ServerConfig,
+    shared: &Shared,
+    node_id: NodeId,
+    adopts_all_lines: bool,
+) -> CoreSettings {
     let tree = &config.tree;
     CoreSettings {
         replicated: Settings {
@@ -150,6 +156,7 @@ pub(super) fn core_settings(config: &ServerConfig, shared: &Shared, node_id: Nod
             alarm_percent: config.sessions.expiry.alarm_percent,
         },
         own_members: own_members(config, node_id),
+        adopts_all_lines,
         is_standalone: config.ensemble.is_none(),
         queue_bytes: Sizes::new(config).queue,
         ensemble: shared.ensemble.clone(),
@@ -169,17 +176,20 @@ pub(super) fn core_settings(config: &ServerConfig, shared: &Shared, node_id: Nod
     }
 }
 
-/// Returns the members that this server records if it is the only node. Without `reconfig`, the server lines are the
-/// only way to add others.
+/// Returns the configured members. Only this server has a node.
 fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Member> {
     let Some(ensemble) = &config.ensemble else { return BTreeMap::new() };
-    let adds_others = !config.reconfig_enabled && ensemble.this().votes();
-    let lines = ensemble.servers.iter().filter(|&(&id, _)| adds_others || id == ensemble.server_id);
-    lines
-        .map(|(&id, spec)| {
-            (id, Member { node: (id == ensemble.server_id).then_some(node_id), spec: spec.clone() })
-        })
-        .collect()
+    let member = |(&id, spec): (&ServerId, &ServerSpec)| {
+        (id, Member { node: (id == ensemble.server_id).then_some(node_id), spec: spec.clone() })
+    };
+    ensemble.servers.iter().map(member).collect()
+}
+
+/// Whether a single server adds the other servers of its lines by itself. Without `reconfig`, nothing else could.
+pub(super) fn adopts_all_lines(config: &ServerConfig, data: &ostler_node::Recovered) -> bool {
+    // An unreadable record is reported when the lines are compared.
+    let recorded = ostler_datadir::recovery::data_paths(&config.data).recorded_lines().unwrap_or_default();
+    !config.reconfig_enabled || data.has_served_alone(recorded.as_ref())
 }
 
 /// Returns the server id that peers and clients see.

@@ -53,6 +53,20 @@ impl Membership {
         is_same_list((own, file), &self.lines(), is_listen_address)
     }
 
+    /// Whether the file of `own` differs from the members in the same way as the edited file of `other`.
+    pub fn shares_edit(
+        &self,
+        (own, file): (ServerId, &ServerLines),
+        (other, edited): (ServerId, &ServerLines),
+    ) -> bool {
+        let is_same = |((&id, line), theirs): ((&ServerId, &ServerSpec), &ServerSpec)| {
+            line == theirs || [own, other].contains(&id) && line.role == theirs.role
+        };
+        file.keys().eq(edited.keys())
+            && file.iter().zip(edited.values()).all(is_same)
+            && self.difference(own, file).is_some()
+    }
+
     /// Returns the lines that a majority of the voters has, if they differ from the members. `edited` holds the file of each
     /// voter that was restarted with edited lines.
     pub fn agreed_lines(&self, edited: &BTreeMap<ServerId, &ServerLines>) -> Option<ServerLines> {

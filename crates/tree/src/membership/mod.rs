@@ -169,6 +169,16 @@ impl Membership {
         voters().filter(|&(&server, _)| is_connected(server)).count() > voters().count() / 2
     }
 
+    /// Returns how many more nodes must vote before they are as many as a majority of the voting members, or of the target of the
+    /// pending change. This is 0 except while a single server expands, or a member's disk is replaced.
+    pub fn voters_short_of_majority(&self) -> usize {
+        let short = |members: &BTreeMap<Slot, Member>| {
+            let majority = members.values().filter(|member| member.spec.votes()).count() / 2 + 1;
+            majority.saturating_sub(self.voters.len())
+        };
+        short(&self.members).min(short(&self.wanted()))
+    }
+
     /// Whether the present voters include a majority of the voters in `wanted`.
     fn is_quorum(&self, wanted: &BTreeMap<Slot, Member>) -> bool {
         let voters = || wanted.values().filter(|member| member.spec.votes());

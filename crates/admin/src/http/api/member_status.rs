@@ -44,6 +44,8 @@ pub(super) struct MemberStatus {
     /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
+    /// Whether the server waits for the expansion of a single server, and not for a quorum.
+    pub(super) is_expanding: bool,
     /// The cause and the remedy, if the server is not serving. Releases before 0.4.0 report none.
     pub(super) reason: Option<String>,
     /// None without `ostler.backup.to`.
@@ -79,6 +81,7 @@ impl MemberStatus {
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
+            is_expanding: status.expansion.is_some(),
             reason: mode.is_none().then(|| Unavailability::of(&context.server).reason),
             backup: metrics.backups().map(|backups| backups.state()),
         }

@@ -243,8 +243,8 @@ fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Optio
     let is_reachable = |id| id == status.server || status.connected.contains(&id) && !late.contains(&id);
     match MissingVoters::among(voters, is_reachable) {
         _ if status.is_removed => Some(REMOVED.to_owned()),
-        Some(missing) => Some(missing.reason()),
-        None => status.reason.clone(),
+        Some(missing) if !status.is_expanding => Some(missing.reason()),
+        _ => status.reason.clone(),
     }
 }
 

@@ -157,6 +157,26 @@ fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() 
 }
 
 #[test]
+fn a_change_of_several_steps_waits_once_for_a_running_server_and_never_for_a_stopped_one() {
+    for (is_running, takes_ms) in [(false, 0), (true, 5_000)] {
+        let mut world = ensemble(5);
+        let announce = |world: &mut World| {
+            let now = world.now;
+            is_running.then(|| world.core(1).unauthenticated_peer(6.into(), now))
+        };
+        announce(&mut world);
+        reconfig(&mut world, 1, &[6], "participant", "4,5");
+        for _ in 0..takes_ms / 500 {
+            assert_eq!(members(&mut world), None);
+            announce(&mut world);
+            world.pass(Millis(500));
+        }
+        world.pass(Millis(100));
+        assert_eq!(members(&mut world), Some(4), "running: {is_running}");
+    }
+}
+
+#[test]
 fn an_uninitialized_server_joins_if_it_was_heard_within_five_seconds() {
     for (ago_ms, learners) in [(4_900, vec![3]), (5_100, vec![])] {
         let mut world = ensemble(2);
@@ -205,7 +225,9 @@ fn a_step_that_is_not_applied_is_proposed_again_after_two_seconds() {
 #[test]
 fn no_voter_leaves_while_the_others_would_have_no_majority() {
     let mut world = ensemble(3);
-    // The change waits for an observer that never connects. Meanwhile server 3 disconnects.
+    // The change waits for an observer that never joins. Meanwhile server 3 disconnects.
+    let now = world.now;
+    world.core(1).unauthenticated_peer(4.into(), now);
     reconfig(&mut world, 1, &[4], "observer", "2");
     world.dead.insert(3);
     let now = world.now;
@@ -308,7 +330,7 @@ fn an_initialized_server_is_not_mistaken_for_its_former_empty_disk() {
     world.core(1).link_up(NodeId(3), 3.into(), PEER_VERSION, now);
     world.core(1).link_down(NodeId(3), false, now);
     reconfig(&mut world, 1, &[3], "participant", "");
-    assert_eq!((members(&mut world), nodes(&mut world)), (None, [vec![1, 2], vec![]]));
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2], vec![]]));
 }
 
 #[test]
@@ -370,6 +392,32 @@ fn edited_lines_wait_for_their_servers_and_for_an_upgrade_and_need_reconfig_off(
     let mut world = ensemble(3);
     pass_edited(&mut world, &[1, 2], &[1, 2]);
     assert_eq!(members(&mut world), Some(3));
+}
+
+#[test]
+fn unedited_lines_count_only_for_the_same_edit_of_another_voter() {
+    let mut world = World::led_by_first(5);
+    let counts = |world: &mut World, ids: &[u8]| {
+        let now = world.now;
+        world.core(3).is_edit_of_another_voter(3.into(), &lines(ids), now)
+    };
+    pass_edited(&mut world, &[3], &[1, 2, 3]);
+    assert!(!counts(&mut world, &[1, 2, 3]));
+    pass_edited(&mut world, &[1], &[1, 2, 3]);
+    assert!(counts(&mut world, &[1, 2, 3]) && !counts(&mut world, &[1, 2, 3, 4]));
+    pass_edited(&mut world, &[1], &[1, 2, 3, 4, 5]);
+    assert!(!counts(&mut world, &[1, 2, 3, 4, 5]), "these are the members");
+}
+
+#[test]
+fn observers_count_for_no_majority_of_edited_lines() {
+    let mut world = ensemble(5);
+    reconfig(&mut world, 1, &[4, 5], "observer", "");
+    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(Settings::default()));
+    pass_edited(&mut world, &[3, 4, 5], &[1, 3, 4, 5]);
+    assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![4, 5]]);
+    pass_edited(&mut world, &[1, 3], &[1, 3, 4, 5]);
+    assert_eq!(nodes(&mut world)[0], [1, 3, 4, 5]);
 }
 
 #[test]

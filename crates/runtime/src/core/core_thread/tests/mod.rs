@@ -215,6 +215,7 @@ impl Server {
             cleaner: Default::default(),
             expiry: Default::default(),
             own_members: BTreeMap::new(),
+            adopts_all_lines: false,
             is_standalone,
             queue_bytes: 1 << 20,
             ensemble: Arc::default(),

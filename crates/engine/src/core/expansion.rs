@@ -1,0 +1,176 @@
+//! The expansion of a single server whose `server.N` lines list other voters (decision 26).
+//!
+//! Such a server is the only voter of its own cluster, and the listed servers may each have another. So no server of that cluster
+//! serves until its voters are a majority of the listed ones. A disk belongs to one cluster, so at most one cluster gets there.
+
+use std::collections::BTreeMap;
+
+use ostler_tree::{Membership, ServerLines};
+use ostler_types::ServerId;
+use ostler_types::time::{Millis, MonoTime};
+
+use super::Core;
+use super::leadership::ANNOUNCEMENT_TTL_MS;
+
+/// Time after the start within which a running server of another cluster has refused a connection.
+const DISCOVERY_MS: Millis = Millis(1_000);
+
+/// The reason why a server does not serve yet, although its cluster may have a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Expansion {
+    /// The listed voters have not had the time to answer.
+    Discovering,
+    /// These listed voters belong to other clusters.
+    OtherCluster(Vec<ServerId>),
+    /// The cluster's only voter is listed as an observer.
+    Observer,
+    /// `needed` of these listed voters have to join.
+    Waiting { needed: usize, missing: Vec<ServerId> },
+}
+
+#[derive(Debug)]
+pub(super) struct ExpansionProgress {
+    started: MonoTime,
+    /// Set once this server may serve. A later change of the members does not reset it.
+    pub(super) is_complete: bool,
+    /// The time at which each server was last found in another cluster.
+    other_clusters: BTreeMap<ServerId, MonoTime>,
+}
+
+impl ExpansionProgress {
+    pub(super) fn new(now: MonoTime) -> ExpansionProgress {
+        ExpansionProgress { started: now, is_complete: false, other_clusters: BTreeMap::new() }
+    }
+
+    /// The server is uninitialized, or has joined this cluster.
+    pub(super) fn forget(&mut self, server: ServerId) {
+        self.other_clusters.remove(&server);
+    }
+}
+
+impl Core {
+    /// Records that `server` belongs to another cluster. The record expires, so repeat it with each refused connection.
+    pub fn peer_in_other_cluster(&mut self, server: ServerId, now: MonoTime) {
+        if self.listed_voters().any(|listed| listed == server) {
+            self.expansion.other_clusters.insert(server, now);
+        }
+    }
+
+    /// Returns whether this server may serve. The state must have everything that was committed before the server started.
+    pub(super) fn complete_expansion(&mut self, now: MonoTime) -> bool {
+        if !self.expansion.is_complete {
+            self.observe_expansion(now);
+            self.expansion.is_complete = self.status.expansion.is_none();
+        }
+        self.expansion.is_complete
+    }
+
+    pub(super) fn observe_expansion(&mut self, now: MonoTime) {
+        if !self.expansion.is_complete {
+            self.status.expansion = self.expansion_obstacle(self.replica.state().read().membership(), now);
+            // The data may not be the ensemble's, so it is not served read-only either.
+            self.lease.set_node(self.is_node() && self.status.expansion.is_none());
+        }
+    }
+
+    fn expansion_obstacle(&self, members: &Membership, now: MonoTime) -> Option<Expansion> {
+        if self.settings.is_standalone {
+            return None;
+        }
+        if members.members.len() > 1 {
+            let missing = || {
+                let voters = members.members.iter().filter(|(_, member)| member.spec.votes());
+                let missing =
+                    voters.filter(|(_, it)| !it.node.is_some_and(|node| members.voters.contains(&node)));
+                missing.map(|(&slot, _)| members.id_of(slot)).collect()
+            };
+            let needed = members.voters_short_of_majority();
+            return (needed > 0).then(|| {
+                self.conflict(now).unwrap_or_else(|| Expansion::Waiting { needed, missing: missing() })
+            });
+        }
+        if !self.replicator.is_alone() || self.listed_voters().next().is_none() {
+            return None;
+        }
+        if self.settings.own_members.values().any(|member| member.node.is_some() && !member.spec.votes()) {
+            return Some(Expansion::Observer);
+        }
+        // The listed members are about to be adopted, or else this server was declared the only one.
+        self.conflict(now).or(self.settings.adopts_all_lines.then_some(Expansion::Discovering))
+    }
+
+    /// Returns the known conflict, or whether one could still be unknown.
+    fn conflict(&self, now: MonoTime) -> Option<Expansion> {
+        let current =
+            self.expansion.other_clusters.iter().filter(|(_, at)| now.since(**at) < ANNOUNCEMENT_TTL_MS);
+        let servers: Vec<ServerId> = current.map(|(&server, _)| server).collect();
+        if servers.is_empty() {
+            (now.since(self.expansion.started) < DISCOVERY_MS).then_some(Expansion::Discovering)
+        } else {
+            Some(Expansion::OtherCluster(servers))
+        }
+    }
+
+    /// Whether the leader must add no server yet. It would take an empty server from the ensemble that the server belongs to, or
+    /// give a vote to a server without which it could not go back to standing alone.
+    pub(super) fn must_delay_expansion(&self, members: &Membership, now: MonoTime) -> bool {
+        let is_running = |slot| {
+            let server = members.id_of(slot);
+            self.is_reachable(members, server, now) || self.node_of(server, now).is_some()
+        };
+        !self.expansion.is_complete
+            && (self.conflict(now).is_some()
+                || !members.has_target_quorum(is_running)
+                || self.corrected_lines(members).is_some())
+    }
+
+    /// Returns this server's lines if they must replace those that it has adopted. No client can change the members yet.
+    pub(super) fn corrected_lines(&self, members: &Membership) -> Option<ServerLines> {
+        let own = self.replicator.node_id();
+        let is_sole_voter = members.voters.iter().eq([&own]);
+        if self.expansion.is_complete
+            || !is_sole_voter
+            || members.members.len() < 2
+            || members.pending.is_some()
+        {
+            return None;
+        }
+        let lines: ServerLines =
+            self.settings.own_members.iter().map(|(&server, member)| (server, member.spec.clone())).collect();
+        members.difference(members.id_of(members.server_of(own)?), &lines).map(|_| lines)
+    }
+
+    /// Returns the other voters in this server's lines.
+    fn listed_voters(&self) -> impl Iterator<Item = ServerId> {
+        let others = self.settings.own_members.iter().filter(|(_, member)| member.node.is_none());
+        others.filter(|(_, member)| member.spec.votes()).map(|(&server, _)| server)
+    }
+}
+
+impl Expansion {
+    /// Returns the cause, and the remedy after a semicolon. Names servers only with `names_servers`.
+    pub fn describe(&self, names_servers: bool) -> String {
+        let list = |servers: &[ServerId]| {
+            let names = servers.iter().map(|server| format!("server {server}")).collect::<Vec<_>>();
+            if names_servers { format!(" ({})", names.join(", ")) } else { String::new() }
+        };
+        match self {
+            Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
+            Expansion::OtherCluster(servers) => format!(
+                "it has data of its own, and voters in its server.N lines belong to another cluster{}; on each server \
+                 whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and \
+                 start it again",
+                list(servers)
+            ),
+            Expansion::Observer => "it has data of its own, but its server.N line makes it an observer; to keep the \
+                 data, make it a participant. To join another cluster, stop Ostler, move the directory `ostler` out of \
+                 dataDir and dataLogDir, and start it again"
+                .to_owned(),
+            Expansion::Waiting { needed, missing } => format!(
+                "it is expanding from a single server, and waits for {needed} more of the voters to join{}; start them \
+                 with the same server.N lines and without data. To serve alone, remove the other servers' lines",
+                list(missing)
+            ),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Compares this server's `server.N` lines with the membership, announces them if they were edited, and tells the operator while
+//! they differ (decision 23).
+
+use ostler_engine::{Core, SharedState};
+use ostler_tree::{LinesDifference, Membership, ServerLines};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ServerId, Zxid};
+
+use crate::{DataError, DataPaths, SERVER_LINES_FILE};
+
+const CHECK_INTERVAL_MS: Millis = Millis(500);
+/// Time after which a server that does not serve reports a difference. Until then it may be replaying older memberships.
+const REPLAY_MS: Millis = Millis(3_000);
+
+/// The part of a server's configuration that concerns its lines.
+#[derive(Clone, Debug)]
+pub struct LinesSettings {
+    pub server: ServerId,
+    pub lines: ServerLines,
+    /// Whether `reconfig` is off.
+    pub follows_edits: bool,
+    /// A rollback to ZooKeeper needs the members that it had.
+    pub is_migration_trial: bool,
+}
+
+pub struct LinesWatch {
+    settings: LinesSettings,
+    /// The lines before an edit that the membership has not followed yet.
+    before_edit: Option<ServerLines>,
+    is_prospective: bool,
+    started: MonoTime,
+    next_check: MonoTime,
+    compared: Option<Inputs>,
+    notice: Option<String>,
+}
+
+/// A change to the files in `dataDir`. Each occurs at most once in a process, so they need no order.
+#[derive(Debug, PartialEq, Eq)]
+pub enum LinesRecord {
+    /// The membership has followed the edit to these lines.
+    Followed(ServerLines),
+    /// This server has become a member.
+    Member,
+}
+
+/// Everything on which the result of a comparison depends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Inputs {
+    version: Zxid,
+    members: usize,
+    voters: usize,
+    /// Whether the membership is the latest, and no change is pending.
+    is_final: bool,
+    /// Whether a difference is worth reporting.
+    is_known: bool,
+}
+
+impl LinesWatch {
+    /// Reads and updates the records in `dataDir`. Without them a server follows no edit, which is no reason to stop, so errors go
+    /// to `on_error`.
+    pub fn open(
+        settings: LinesSettings,
+        paths: &DataPaths,
+        on_error: &mut dyn FnMut(DataError),
+        now: MonoTime,
+    ) -> LinesWatch {
+        let before_edit = paths.begin_lines(&settings.lines, settings.follows_edits).map_err(&mut *on_error);
+        LinesWatch {
+            settings,
+            before_edit: before_edit.ok().flatten(),
+            is_prospective: paths.is_prospective().map_err(on_error) == Ok(true),
+            started: now,
+            next_check: now,
+            compared: None,
+            notice: None,
+        }
+    }
+
+    pub fn is_due(&self, now: MonoTime) -> bool {
+        now >= self.next_check
+    }
+
+    /// Compares the lines with the membership, and repeats the announcements. Returns the records that the caller must write.
+    pub fn check(&mut self, core: &mut Core, state: &SharedState, now: MonoTime) -> Vec<LinesRecord> {
+        self.next_check = now + CHECK_INTERVAL_MS;
+        let records = self.compare(state.read().membership(), core.is_serving(), now);
+        let LinesSettings { server, lines, follows_edits, is_migration_trial } = &self.settings;
+        if *follows_edits
+            && !is_migration_trial
+            && (self.before_edit.is_some() || core.is_edit_of_another_voter(*server, lines, now))
+        {
+            core.announce_edited_lines(lines, now);
+        }
+        if self.is_prospective {
+            core.announce_prospective(*server);
+        }
+        records
+    }
+
+    /// Returns the warning for the operator, as of the last check.
+    pub fn notice(&self) -> Option<&str> {
+        self.notice.as_deref()
+    }
+
+    fn compare(&mut self, members: &Membership, is_serving: bool, now: MonoTime) -> Vec<LinesRecord> {
+        let inputs = Inputs {
+            version: members.version,
+            members: members.members.len(),
+            voters: members.voters.len(),
+            // A server that serves has applied everything that was logged before it started.
+            is_final: is_serving && members.pending.is_none(),
+            is_known: !members.members.is_empty() && (is_serving || now.since(self.started) > REPLAY_MS),
+        };
+        if self.compared.replace(inputs) == Some(inputs) {
+            return Vec::new();
+        }
+        let records = if inputs.is_final { self.take_records(members) } else { Vec::new() };
+        self.notice = if inputs.is_known { self.describe(members) } else { None };
+        records
+    }
+
+    fn take_records(&mut self, members: &Membership) -> Vec<LinesRecord> {
+        let (LinesSettings { server, lines, .. }, mut records) = (&self.settings, Vec::new());
+        if self.before_edit.take_if(|before| members.has_followed(*server, before, lines)).is_some() {
+            records.push(LinesRecord::Followed(lines.clone()));
+        }
+        if self.is_prospective && members.lines().contains_key(server) {
+            self.is_prospective = false;
+            records.push(LinesRecord::Member);
+        }
+        records
+    }
+
+    fn describe(&self, members: &Membership) -> Option<String> {
+        let LinesSettings { server, ref lines, follows_edits, is_migration_trial } = self.settings;
+        if self.is_prospective && !members.lines().contains_key(&server) {
+            let remedy = if follows_edits {
+                "add its server.N line on the members and restart them in turn"
+            } else {
+                "add it with `ostler reconfig --add`"
+            };
+            return Some(format!("server {server} is not a member and has no vote; {remedy}"));
+        }
+        let difference = members.difference(server, lines).filter(|_| follows_edits)?;
+        let what = match difference {
+            LinesDifference::Added(server) => format!("server {server} is missing"),
+            LinesDifference::Removed(server) => format!("server {server} is still listed"),
+            LinesDifference::Role(server) => format!("server {server} has another role"),
+            LinesDifference::Address(server) => format!("server {server} has another address"),
+        };
+        let (voters, needed) = (members.voters.len(), members.voters.len() / 2 + 1);
+        let remedy = if is_migration_trial {
+            "edits take effect only at a restart after the migration trial".to_owned()
+        } else if self.before_edit.is_some() {
+            format!("they take effect once {needed} of the {voters} voters run with the same edited lines")
+        } else {
+            format!(
+                "correct them from `ostler config`. To change the members instead, give {needed} of the {voters} voters \
+                 these lines, empty the file {SERVER_LINES_FILE} in dataDir on one of them, and restart it"
+            )
+        };
+        let lost = match difference {
+            LinesDifference::Removed(server) if members.lines()[&server].votes() => {
+                ". If a majority is lost for good, see `ostler recover --help`"
+            }
+            _ => "",
+        };
+        Some(format!("the server.N lines differ from the membership, in which {what}; {remedy}{lost}"))
+    }
+}
+
+impl LinesRecord {
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn write(&self, paths: &DataPaths) -> Result<(), DataError> {
+        match self {
+            LinesRecord::Followed(lines) => paths.record_lines(lines),
+            LinesRecord::Member => paths.set_prospective(false),
+        }
+    }
+}

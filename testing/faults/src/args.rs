@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::{Failure, Result, compare};
+use crate::{Failure, Result, compare, lifecycle};
 
 /// Runs real servers under client load, injects the faults of a plan, and checks the results.
 ///
@@ -17,9 +17,42 @@ use crate::{Failure, Result, compare};
 #[command(name = "ostler-faults", version, args_conflicts_with_subcommands = true)]
 pub struct Arguments {
     #[command(subcommand)]
-    pub command: Option<compare::Command>,
+    pub command: Option<Command>,
     #[command(flatten)]
     pub plans: compare::Arguments,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+pub enum Command {
+    /// Let an operator change an ensemble step by step, under faults and client load
+    ///
+    /// Exit status: 0 if no run failed, 1 if one failed, 2 if one could not be carried out.
+    Lifecycle(Box<lifecycle::Arguments>),
+    /// Run one plan on one system. Each trial is a process, because it may need namespaces of its own
+    #[command(hide = true)]
+    Trial {
+        dir: PathBuf,
+        #[arg(long)]
+        inside: bool,
+    },
+    /// The same for one life cycle
+    #[command(hide = true)]
+    LifecycleTrial {
+        dir: PathBuf,
+        #[arg(long)]
+        inside: bool,
+    },
+}
+
+impl Command {
+    /// Returns whether everything passed.
+    pub fn run(&self) -> Result<bool> {
+        match self {
+            Command::Lifecycle(arguments) => lifecycle::run(arguments),
+            Command::Trial { dir, inside } => compare::trial::main(dir, *inside).map(|()| true),
+            Command::LifecycleTrial { dir, inside } => lifecycle::run_trial(dir, *inside).map(|()| true),
+        }
+    }
 }
 
 pub fn seconds(text: &str) -> std::result::Result<Duration, String> {

@@ -6,6 +6,7 @@ mod compare;
 mod disk_faults;
 mod ensemble;
 mod isolation;
+mod lifecycle;
 mod network;
 mod preload;
 mod reconfig;

@@ -19,6 +19,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 const HEALTHY_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval for waits.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The arguments of Ostler that precede the configuration file.
+pub const SERVE: [&str; 2] = ["serve", "--stop-on-eof"];
 
 /// A server, running or not.
 #[derive(Debug)]
@@ -49,11 +51,16 @@ impl Server {
         control: Option<Control>,
     ) -> Result<Server> {
         let binary = binary.to_owned();
-        let arguments = vec!["serve".into(), "--stop-on-eof".into()];
+        let arguments = SERVE.map(Into::into).into();
         let server =
             Server { id, address, home, binary, arguments, isolated, control, child: None, paused: false };
         file(&server.data(), fs::create_dir_all(server.data()))?;
         Ok(server)
+    }
+
+    /// Sets the program of the next start.
+    pub fn install(&mut self, binary: &Path, arguments: Vec<String>) {
+        (self.binary, self.arguments) = (binary.to_owned(), arguments);
     }
 
     /// Writes its configuration.
@@ -74,7 +81,7 @@ impl Server {
     }
 
     /// Returns the directory of Ostler's own files.
-    fn files(&self) -> PathBuf {
+    pub fn files(&self) -> PathBuf {
         self.data().join("ostler")
     }
 
@@ -281,9 +288,14 @@ impl Drop for Server {
 
 /// Returns a server's reply to `srvr`.
 pub fn srvr(address: SocketAddr, limit: Duration) -> std::io::Result<String> {
+    four_letter(address, "srvr", limit)
+}
+
+/// Returns a server's reply to a four-letter word.
+pub fn four_letter(address: SocketAddr, word: &str, limit: Duration) -> std::io::Result<String> {
     let mut socket = TcpStream::connect_timeout(&address, limit)?;
     socket.set_read_timeout(Some(limit))?;
-    socket.write_all(b"srvr")?;
+    socket.write_all(word.as_bytes())?;
     std::io::read_to_string(socket)
 }
 

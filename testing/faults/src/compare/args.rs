@@ -63,7 +63,7 @@ pub struct Arguments {
 /// More seeds than a machine can run in a month.
 const MAX_SEEDS: u64 = 100_000;
 
-fn seeds(text: &str) -> Result<Range<u64>, String> {
+pub fn seeds(text: &str) -> Result<Range<u64>, String> {
     let number = |text: &str| text.parse::<u64>().map_err(|error| error.to_string());
     let range = match text.split_once("..") {
         Some((first, end)) => number(first)?..number(end)?,

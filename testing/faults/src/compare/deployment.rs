@@ -13,7 +13,7 @@ use super::tls::Tls;
 use crate::ensemble::{Ensemble, PORTS};
 use crate::network::{self, Network};
 use crate::preload::{self, Library};
-use crate::server::Server;
+use crate::server::{SERVE, Server};
 use crate::timeline::Timeline;
 use crate::{Failure, Result, isolation, reconfig};
 
@@ -39,6 +39,13 @@ impl Program {
             Program::Zookeeper { .. } => Path::new("java"),
             Program::Ostler(binary) => binary,
         }
+    }
+
+    /// Returns the arguments that precede the configuration file.
+    pub fn arguments(&self, heap_mib: u64) -> Vec<String> {
+        let Program::Zookeeper { classpath } = self else { return SERVE.map(Into::into).into() };
+        let (heap, main) = (format!("-Xmx{heap_mib}m"), "org.apache.zookeeper.server.quorum.QuorumPeerMain");
+        JVM.split(' ').chain([&heap, "-cp", classpath, main]).map(Into::into).collect()
     }
 }
 
@@ -91,12 +98,7 @@ pub fn start(
             )?;
         }
         server.configure(&settings)?;
-        if let Program::Zookeeper { classpath } = program {
-            let heap = format!("-Xmx{}m", plan.memory_mib.unwrap_or(HEAP_MIB));
-            let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
-            server.arguments =
-                JVM.split(' ').chain([&heap, "-cp", classpath, main]).map(Into::into).collect();
-        }
+        server.arguments = program.arguments(plan.memory_mib.unwrap_or(HEAP_MIB));
         servers.push(server);
     }
     Ok((Ensemble::of(servers, places, network, library, dir, timeline)?, links, reserved))

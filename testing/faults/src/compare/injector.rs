@@ -45,9 +45,9 @@ struct Active {
 
 /// The combined effect of the active conditions on one server.
 #[derive(Clone, Default, PartialEq)]
-struct State {
+pub struct State {
     sync: Duration,
-    link: Quality,
+    pub link: Quality,
     full: bool,
     paused: bool,
     down: bool,
@@ -324,7 +324,7 @@ impl<'a> Injector<'a> {
 }
 
 impl State {
-    fn add(&mut self, fault: Fault, progress: f64, now: Duration) {
+    pub fn add(&mut self, fault: Fault, progress: f64, now: Duration) {
         match fault {
             Fault::SlowDisk(sync) => self.sync = self.sync.max(sync),
             Fault::DecayingDisk(sync) => self.sync = self.sync.max(sync.mul_f64(progress)),
@@ -353,7 +353,7 @@ impl State {
         self.stopped || self.read_only
     }
 
-    fn apply(&self, before: &State, server: &mut Server) -> Result<()> {
+    pub fn apply(&self, before: &State, server: &mut Server) -> Result<()> {
         if before.read_only && !self.read_only {
             disk_faults::stop_on_read_only_disk(server)?;
         }

@@ -29,8 +29,8 @@ use crate::workload::register::{self, Request};
 use crate::workload::round::{Load, block_on};
 use crate::{Failure, Result, isolation, trees};
 
-const INPUT: &str = "trial.json";
-const OUTPUT: &str = "outcome.json";
+pub const INPUT: &str = "trial.json";
+pub const OUTPUT: &str = "outcome.json";
 
 #[derive(Serialize, Deserialize)]
 pub struct Trial {
@@ -51,24 +51,25 @@ pub fn main(dir: &Path, is_in_namespaces: bool) -> Result<()> {
     write(&dir.join(OUTPUT), &trial.run(dir)?)
 }
 
+/// Runs a hidden subcommand of this program on `dir`, through which it gets its input and returns its output.
+pub fn spawn<T: DeserializeOwned>(subcommand: &str, input: &impl Serialize, dir: &Path) -> Result<T> {
+    file(dir, fs::create_dir_all(dir))?;
+    write(&dir.join(INPUT), input)?;
+    let log = dir.join("timeline.txt");
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "KILL"]).arg(file(dir, std::env::current_exe())?).arg(subcommand).arg(dir);
+    command.env("TMPDIR", dir).stderr(file(&log, File::create(&log))?);
+    if !file(Path::new("setpriv"), command.status())?.success() {
+        let text = file(&log, fs::read_to_string(&log))?;
+        return Err(Failure::Run(format!("{}: {}", log.display(), text.lines().last().unwrap_or_default())));
+    }
+    read(&dir.join(OUTPUT))
+}
+
 impl Trial {
     /// Runs the trial in a child process, with its files in `dir`.
     pub fn spawn(&self, dir: &Path) -> Result<Outcome> {
-        file(dir, fs::create_dir_all(dir))?;
-        write(&dir.join(INPUT), self)?;
-        let log = dir.join("timeline.txt");
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).arg(file(dir, std::env::current_exe())?).arg("trial").arg(dir);
-        command.env("TMPDIR", dir).stderr(file(&log, File::create(&log))?);
-        if !file(Path::new("setpriv"), command.status())?.success() {
-            let text = file(&log, fs::read_to_string(&log))?;
-            return Err(Failure::Run(format!(
-                "{}: {}",
-                log.display(),
-                text.lines().last().unwrap_or_default()
-            )));
-        }
-        read(&dir.join(OUTPUT))
+        spawn("trial", self, dir)
     }
 
     fn run(&self, dir: &Path) -> Result<Outcome> {
@@ -242,10 +243,10 @@ fn peak_memory(ensemble: &Ensemble) -> u64 {
     ensemble.servers.iter().filter_map(Server::peak_memory).max().unwrap_or(0)
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
+pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     file(path, fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)))
 }
 
-fn write(path: &Path, value: &impl Serialize) -> Result<()> {
+pub fn write(path: &Path, value: &impl Serialize) -> Result<()> {
     file(path, fs::write(path, serde_json::to_vec_pretty(value).expect("the value is plain data")))
 }

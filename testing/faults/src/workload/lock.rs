@@ -84,7 +84,7 @@ async fn wait_for_turn(session: &mut Session<'_>, root: &str, prefix: &str) -> O
 }
 
 /// The number at the end of a sequential name.
-fn token(name: &str) -> Option<u64> {
+pub fn token(name: &str) -> Option<u64> {
     name.rsplit('-').next()?.parse().ok()
 }
 

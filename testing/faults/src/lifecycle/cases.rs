@@ -1,0 +1,45 @@
+//! The named cases: shrunk seeds, and sequences of steps that a release has got wrong.
+
+/// Names and plans.
+pub const CASES: &[(&str, &str)] = &[
+    ("standalone-first", "standalone 1; standalone 2; standalone 3; form 1,2,3"),
+    ("standalone-one-written", "standalone 1; standalone 2 written; standalone 3; form 1,2,3"),
+    (
+        "standalone-all-written",
+        "standalone 1 written; standalone 2 written; standalone 3 written; form 1,2,3",
+    ),
+    ("reinstall", "form 1,2,3; reinstall 3"),
+    ("reinstall-written", "form 1,2,3; reinstall 3 written"),
+    ("expansion", "form 1; edit 1,2,3"),
+    ("expansion-across-upgrade", "install old; form 1; edit 1,2,3 on 1; upgrade 1"),
+    ("edit-rolled-back", "form 1,2,3; edit 1,2,3,4,5 on 4,5,1,2; await-edit; undo-edit"),
+    (
+        "observers-promoted",
+        "form 1,2,3,4o,5o; fault 1 down:for=3s; reconfig 1,2,3,4,5; fault all down:for=200ms",
+    ),
+    (
+        "hung-disk-upgrade-check",
+        "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try upgrade-check 3",
+    ),
+    ("hung-disk-drain", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try drain 3"),
+    ("hung-disk-status", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try status 3"),
+    ("hung-disk-mntr", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try mntr 3"),
+    ("wipe-in-turn", "form 1,2,3; settle; move-leader 1; wipe 2; try mntr 3"),
+    ("backup", "form 1,2,3; settle; backup; restore 2"),
+    ("upgrade", "install old; form 1,2,3; settle; upgrade 1; upgrade 2; upgrade 3"),
+    ("take-over", "install zookeeper; form 1,2,3; settle; take-over"),
+    ("export-from-hung-leader", "form 1,2,3; settle; fault leader stalled-disk:for=1s; export"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::plan::Plan;
+
+    #[test]
+    fn every_case_is_a_valid_plan() {
+        for (name, text) in CASES {
+            assert_eq!(text.parse::<Plan>().err(), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The guarantees of a life cycle. The text of a violation starts with the title of its check.
+
+use std::fmt::Display;
+
+use crate::Failure;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Check {
+    Lock,
+    Writes,
+    Approval,
+    Recovery,
+    Exit,
+    Procedure,
+}
+
+impl Check {
+    pub fn violation(self, details: impl Display) -> String {
+        let title = match self {
+            Check::Lock => "a lock has two holders",
+            Check::Writes => "acknowledged writes are lost",
+            Check::Approval => "an approved stop ended the service",
+            Check::Recovery => "the ensemble does not recover",
+            Check::Exit => "a server exited",
+            Check::Procedure => "a documented procedure fails",
+        };
+        format!("{title}: {details}")
+    }
+
+    pub fn broken(self, details: impl Display) -> Failure {
+        Failure::Broken(self.violation(details))
+    }
+}
+
+/// Returns the title of the check that reported a violation.
+pub fn title(violation: &str) -> &str {
+    violation.split_once(':').map_or(violation, |(title, _)| title)
+}

@@ -1,0 +1,136 @@
+//! Steps that replace the data of one server. A majority of the voters always keeps its data.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use ostler_types::{CreateMode, open_acl};
+
+use super::check::Check;
+use super::clients::ROOT;
+use super::membership::standalone_file;
+use super::operator::Operator;
+use super::site::{QUERY_INTERVAL, Site, TIMEOUT};
+use super::step::Release;
+use crate::server::four_letter;
+use crate::workload::round::block_on;
+use crate::{Result, trees};
+
+impl Operator {
+    /// Runs a host standalone until it serves, as after the installation of a package.
+    pub fn run_standalone(&mut self, id: u8, is_written: bool) -> Result<bool> {
+        let host = self.site.host_mut(id);
+        if host.release == Release::Zookeeper || host.standalone_write.is_some() {
+            return Ok(false);
+        }
+        let address = host.standalone_address();
+        (host.lines, host.is_damaged) = (None, true);
+        host.server.configure(&standalone_file(address))?;
+        self.site.start(&[id])?;
+        let serves = |_: &Site| {
+            four_letter(address, "srvr", Duration::from_secs(1)).is_ok_and(|it| it.contains("Mode: "))
+        };
+        if !self.site.wait(TIMEOUT, QUERY_INTERVAL, serves)? {
+            return Err(Check::Procedure.broken(format!("server {id} does not serve standalone")));
+        }
+        if is_written {
+            self.site.await_end_of_faults()?;
+            self.site.wait(TIMEOUT, QUERY_INTERVAL, serves)?;
+            let path = format!("{ROOT}/standalone-{id}-step-{}", self.outcome.steps);
+            block_on(create(address, &path))?;
+            self.site.ledger.lock().standalone_writes.insert(path.clone());
+            self.site.host_mut(id).standalone_write = Some(path);
+        }
+        self.site.stop(&[id]).map(|()| true)
+    }
+
+    pub fn wipe(&mut self, id: u8) -> Result<bool> {
+        if !self.prepare_damage(id)? {
+            return Ok(false);
+        }
+        self.site.stop(&[id])?;
+        self.site.empty(id)?;
+        self.site.restart(id, |_| Ok(())).map(|()| true)
+    }
+
+    pub fn reinstall(&mut self, id: u8, is_written: bool) -> Result<bool> {
+        if !self.prepare_damage(id)? {
+            return Ok(false);
+        }
+        self.site.stop(&[id])?;
+        self.site.empty(id)?;
+        self.site.install(id, Release::Current);
+        self.run_standalone(id, is_written)?;
+        self.deploy(id, &self.members.clone()).map(|()| true)
+    }
+
+    /// Gives a server the data of another member.
+    pub fn copy(&mut self, from: u8, to: u8) -> Result<bool> {
+        if from == to || !self.members.contains(from) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        if self.site.host(from).is_damaged {
+            self.settle()?;
+        }
+        if !self.prepare_damage(to)? {
+            return Ok(false);
+        }
+        let copy = self.site.dir.join("copy");
+        self.site.restart(from, |site| site.host(from).server.back_up(&copy))?;
+        self.site.restart(to, |site| site.host(to).server.restore(&copy)).map(|()| true)
+    }
+
+    pub fn save_directory(&mut self, id: u8) -> Result<bool> {
+        if !self.members.contains(id) {
+            return Ok(false);
+        }
+        if self.is_changing || self.site.host(id).is_damaged {
+            self.settle()?;
+        }
+        self.saved_directories.insert(id);
+        self.site
+            .restart(id, |site| site.host(id).server.back_up(&site.host(id).saved_directory()))
+            .map(|()| true)
+    }
+
+    /// Starts a server from an old copy of its data. That is safe only while a leader that knows of its later writes stays
+    /// in office (`docs/reference/server.md`, "The data directory"), so no fault overlaps this step.
+    pub fn restore_directory(&mut self, id: u8) -> Result<bool> {
+        if !self.saved_directories.contains(&id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        self.site.await_end_of_faults()?;
+        self.settle()?;
+        self.site.stop(&[id])?;
+        if !self.site.await_write()? {
+            return Err(
+                Check::Recovery.broken(format!("no write succeeds while only server {id} is stopped"))
+            );
+        }
+        self.site.host_mut(id).is_damaged = true;
+        self.site.restart(id, |site| site.host(id).server.restore(&site.host(id).saved_directory()))?;
+        self.settle().map(|()| true)
+    }
+
+    /// Returns whether a server can lose its data, after waiting for others to regain theirs if necessary.
+    fn prepare_damage(&mut self, id: u8) -> Result<bool> {
+        if !self.members.contains(id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        let damaged = self.site.select(|host| host.is_damaged && host.is_enabled);
+        if self.is_changing || damaged.contains(&id) || damaged.len() >= self.members.tolerance() {
+            self.settle()?;
+        }
+        self.site.host_mut(id).is_damaged = true;
+        Ok(true)
+    }
+}
+
+async fn create(address: SocketAddr, path: &str) -> Result<()> {
+    let client = trees::connect(address).await?;
+    let refused =
+        |error| Check::Procedure.broken(format!("the standalone server at {address} fails: {error}"));
+    for path in [ROOT, path] {
+        client.create(path, b"", &open_acl(), CreateMode::Persistent).await.map_err(refused)?;
+    }
+    client.close().await.map_err(refused)
+}

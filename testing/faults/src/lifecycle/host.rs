@@ -1,0 +1,125 @@
+//! A host: its installed program, its configuration file, its data, and a supervisor like the package's systemd unit.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::check::Check;
+use super::members::Members;
+use super::step::Release;
+use crate::Result;
+use crate::compare::injector::State;
+use crate::server::{Server, file, four_letter};
+use crate::timeline::Timeline;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Exit statuses of `docs/reference/server.md`. The supervisor restarts the server after the first.
+const FAILED: i32 = 1;
+const UNUSABLE_DATA: i32 = 3;
+
+pub struct Host {
+    pub server: Server,
+    pub ports: Ports,
+    pub release: Release,
+    /// The members in its file, or `None` if the file is wrong or for a standalone run.
+    pub lines: Option<Members>,
+    /// Whether the supervisor keeps the server running.
+    pub is_enabled: bool,
+    /// Whether the operator has replaced its data since the ensemble last settled.
+    pub is_damaged: bool,
+    /// Whether the server has exited because of its data.
+    pub has_refused_data: bool,
+    /// A znode from a standalone run, until the server has settled in the ensemble.
+    pub standalone_write: Option<String>,
+    /// The faults in effect.
+    pub applied: State,
+}
+
+#[derive(Clone, Copy)]
+pub struct Ports {
+    pub quorum: u16,
+    pub election: u16,
+    /// The client port of standalone runs, which keeps the ensemble's clients away from them.
+    pub standalone: u16,
+    /// A port for wrong lines, on which nothing listens.
+    pub unused: u16,
+}
+
+impl Host {
+    pub fn new(server: Server, ports: Ports) -> Host {
+        Host {
+            server,
+            ports,
+            release: Release::Current,
+            lines: None,
+            is_enabled: false,
+            is_damaged: false,
+            has_refused_data: false,
+            standalone_write: None,
+            applied: State::default(),
+        }
+    }
+
+    /// Returns the value of its `server.N` line.
+    pub fn place(&self, votes: bool, quorum_port: u16) -> String {
+        let (client, role) = (self.server.address, if votes { "participant" } else { "observer" });
+        format!("{}:{quorum_port}:{}:{role};{client}", client.ip(), self.ports.election)
+    }
+
+    pub fn standalone_address(&self) -> SocketAddr {
+        SocketAddr::new(self.server.address.ip(), self.ports.standalone)
+    }
+
+    /// Returns the reply to a four-letter word, which is empty if the server does not answer.
+    pub fn ask(&self, word: &str) -> String {
+        if !self.server.runs() || self.server.is_paused() {
+            return String::new();
+        }
+        four_letter(self.server.address, word, ANSWER_TIMEOUT).unwrap_or_default()
+    }
+
+    pub fn serves(&self) -> bool {
+        self.ask("srvr").contains("Mode: ")
+    }
+
+    pub fn leads(&self) -> bool {
+        self.ask("srvr").lines().any(|line| matches!(line, "Mode: leader" | "Mode: standalone"))
+    }
+
+    /// Returns the directory for a copy of its data.
+    pub fn saved_directory(&self) -> PathBuf {
+        self.server.data().with_file_name("saved")
+    }
+
+    /// Removes the contents of `dataDir` except `myid`.
+    pub fn empty(&mut self) -> Result<()> {
+        let data = self.server.data();
+        for entry in file(&data, fs::read_dir(&data))? {
+            let path = file(&data, entry)?.path();
+            if path.is_dir() {
+                file(&path, fs::remove_dir_all(&path))?;
+            } else if !path.ends_with("myid") {
+                file(&path, fs::remove_file(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the faults, and restarts the server if it should run. Only a server with replaced data may exit.
+    pub fn supervise(&mut self, state: &State, timeline: &Timeline) -> Result<()> {
+        if let Some(status) = self.server.ended()?.filter(|_| self.is_enabled) {
+            let message = format!("server {} ({status}):\n{}", self.server.id, self.server.log_tail());
+            if !self.is_damaged || !matches!(status.code(), Some(FAILED | UNUSABLE_DATA)) {
+                return Err(Check::Exit.broken(message));
+            }
+            timeline.record(format!("exit of {message}"));
+            self.has_refused_data = status.code() == Some(UNUSABLE_DATA);
+        }
+        if self.is_enabled && !self.has_refused_data {
+            state.apply(&self.applied, &mut self.server)?;
+            self.applied = state.clone();
+        }
+        Ok(())
+    }
+}

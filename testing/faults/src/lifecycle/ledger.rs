@@ -1,0 +1,174 @@
+//! The record of all writes, and of the losses that the operator has accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use super::check::Check;
+use super::clients::Paths;
+use crate::trees::Tree;
+use crate::workload::{lock, set};
+use crate::{Failure, Result};
+
+#[derive(Clone, Default)]
+pub struct SharedLedger(Arc<Mutex<Ledger>>);
+
+impl SharedLedger {
+    pub fn lock(&self) -> MutexGuard<'_, Ledger> {
+        self.0.lock().expect("lock poisoned")
+    }
+}
+
+/// Times are nanoseconds on the timeline.
+#[derive(Default)]
+pub struct Ledger {
+    /// The current era. Each restore of a backup starts one, with its own znodes, because it reverts versions and tokens.
+    pub era: u32,
+    eras: BTreeMap<u32, Era>,
+    /// Znodes that were created on standalone servers, and that the operator has not discarded.
+    pub standalone_writes: BTreeSet<String>,
+    /// The invocation of the last acknowledged create, by host.
+    last_write: BTreeMap<u8, u64>,
+    /// The first violation that is evident without the final tree.
+    pub violation: Option<String>,
+}
+
+#[derive(Default)]
+struct Era {
+    creates: Vec<set::Request>,
+    lock_writes: Vec<lock::Write>,
+    /// Writes that were acknowledged after this time may be lost.
+    backup: Option<u64>,
+}
+
+impl Ledger {
+    /// Records a create, with the time of its acknowledgement if there was one.
+    pub fn record_create(
+        &mut self,
+        era: u32,
+        host: u8,
+        element: String,
+        invoked: u64,
+        returned: Option<u64>,
+    ) {
+        if returned.is_some() {
+            self.last_write.insert(host, invoked);
+        }
+        let returned = returned.map(|at| (at, true));
+        let create = set::Request::Change { element, input: set::Input::Add, invoked, returned };
+        self.eras.entry(era).or_default().creates.push(create);
+    }
+
+    /// Records a write under the lock. Two leaders may never converge, so their symptom is detected here already.
+    pub fn record_lock_write(&mut self, era: u32, write: lock::Write) {
+        let history = &mut self.eras.entry(era).or_default().lock_writes;
+        if let Some((_, version)) = write.returned
+            && let Some(other) = history.iter().find(|other| other.returned.is_some_and(|it| it.1 == version))
+        {
+            let details = format!(
+                "version {version} of its resource was written by {} and by {}",
+                other.value, write.value
+            );
+            self.violation.get_or_insert(Check::Lock.violation(details));
+        }
+        history.push(write);
+    }
+
+    /// Whether a write that was sent after `time` has been acknowledged, by `host` or by any server.
+    pub fn has_write_since(&self, time: u64, host: Option<u8>) -> bool {
+        self.last_write.iter().any(|(&id, &invoked)| invoked > time && host.is_none_or(|host| host == id))
+    }
+
+    /// Accepts the loss of the writes that were acknowledged after a backup began, and starts a new era.
+    pub fn revert_to(&mut self, backup: u64) {
+        for era in 0..=self.era {
+            self.eras.entry(era).or_default().backup.get_or_insert(backup);
+        }
+        self.era += 1;
+    }
+
+    /// Returns the numbers of acknowledged creates and writes under the lock.
+    pub fn counts(&self) -> (usize, usize) {
+        let creates = self.eras.values().flat_map(|era| &era.creates);
+        let lock_writes = self.eras.values().flat_map(|era| &era.lock_writes);
+        (
+            creates.filter(|create| matches!(create, set::Request::Change { returned: Some(_), .. })).count(),
+            lock_writes.filter(|write| write.returned.is_some()).count(),
+        )
+    }
+
+    /// Checks all writes against the final tree.
+    pub fn check(&self, tree: &Tree) -> Result<()> {
+        if let Some(violation) = &self.violation {
+            return Err(Failure::Broken(violation.clone()));
+        }
+        if let Some(path) = self.standalone_writes.iter().find(|path| !tree.contains_key(*path)) {
+            return Err(Check::Writes.broken(format!("{path} is missing, and no message said to discard it")));
+        }
+        self.eras.iter().try_for_each(|(&number, era)| era.check(tree, &Paths::of(number)))
+    }
+}
+
+impl Era {
+    fn check(&self, tree: &Tree, paths: &Paths) -> Result<()> {
+        let is_durable = |at: u64| self.backup.is_none_or(|backup| at < backup);
+        let (mut creates, mut lock_writes) = (self.creates.clone(), self.lock_writes.clone());
+        for create in &mut creates {
+            if let set::Request::Change { returned, .. } = create {
+                returned.take_if(|(at, _)| !is_durable(*at));
+            }
+        }
+        for write in &mut lock_writes {
+            write.returned.take_if(|(at, _)| !is_durable(*at));
+        }
+        if let Some(violation) = set::check_history(&creates, tree, &paths.set).violations.first() {
+            return Err(Check::Writes.broken(violation));
+        }
+        let locks = lock::check_history(&lock_writes, tree, &paths.lock);
+        // Without an acknowledged write, the resource need not exist.
+        match locks.violations.first().filter(|_| locks.checked > 0) {
+            Some(violation) => Err(Check::Lock.broken(violation)),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree(elements: &[&str]) -> Tree {
+        let path = |element| format!("{}/{element}", Paths::of(0).set);
+        elements.iter().map(|element| (path(element), Default::default())).collect()
+    }
+
+    #[test]
+    fn a_restore_may_lose_only_the_writes_after_its_backup() {
+        let mut ledger = Ledger::default();
+        ledger.record_create(0, 1, "before".into(), 1, Some(2));
+        ledger.record_create(0, 1, "after".into(), 4, Some(6));
+        assert!(ledger.check(&tree(&["before"])).is_err());
+        ledger.revert_to(5);
+        assert!(ledger.check(&tree(&["before"])).is_ok());
+        assert!(ledger.check(&tree(&["after"])).is_err());
+    }
+
+    #[test]
+    fn a_write_to_a_standalone_server_must_survive() {
+        let mut ledger = Ledger::default();
+        ledger.standalone_writes.insert(format!("{}/a", Paths::of(0).set));
+        assert!(ledger.check(&tree(&["a"])).is_ok());
+        assert!(ledger.check(&tree(&[])).is_err());
+    }
+
+    #[test]
+    fn two_holders_are_detected_at_once_within_an_era() {
+        let write =
+            |value: &str| lock::Write { token: 0, value: value.into(), invoked: 1, returned: Some((2, 1)) };
+        let mut ledger = Ledger::default();
+        ledger.record_lock_write(0, write("a"));
+        ledger.record_lock_write(1, write("b"));
+        assert_eq!(ledger.violation, None);
+        ledger.record_lock_write(1, write("c"));
+        assert!(ledger.violation.unwrap().ends_with("by b and by c"));
+    }
+}

@@ -1,0 +1,151 @@
+//! The operator: carries out steps, and knows the intended members. Any step is valid after any other, so that plans can be
+//! shrunk. One that does not apply is skipped, and one that would endanger a majority first waits for the ensemble to settle.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::members::{HOSTS, Members};
+use super::site::Site;
+use super::step::{Release, Step, Victim};
+use super::trial::Outcome;
+use crate::Result;
+use crate::compare::condition::{Condition, Fault};
+
+/// Time for the clients between two steps.
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub struct Operator {
+    pub site: Site,
+    pub members: Members,
+    /// The members before the last edit, while it can be undone.
+    pub before_edit: Option<Members>,
+    /// Whether the ensemble may have other members than the intended ones.
+    pub is_changing: bool,
+    pub has_settled: bool,
+    /// The value of `reconfigEnabled` on all hosts.
+    pub uses_reconfig: bool,
+    /// The start of the last successful backup on the timeline.
+    pub backup: Option<u64>,
+    /// Hosts with a copy of their directory from the current cluster and membership.
+    pub saved_directories: BTreeSet<u8>,
+    pub outcome: Outcome,
+}
+
+impl Operator {
+    pub fn new(site: Site) -> Operator {
+        Operator {
+            site,
+            members: Members::default(),
+            before_edit: None,
+            is_changing: true,
+            has_settled: false,
+            uses_reconfig: false,
+            backup: None,
+            saved_directories: BTreeSet::new(),
+            outcome: Outcome::default(),
+        }
+    }
+
+    pub fn perform(&mut self, step: &Step) -> Result<()> {
+        self.outcome.steps += 1;
+        self.site.timeline.record(format!("STEP {}: {step}", self.outcome.steps));
+        let left_out = self.missing_option(step);
+        self.outcome.left_out.extend(left_out.map(str::to_owned));
+        if left_out.is_some() || !self.dispatch(step)? {
+            self.site.timeline.record("skipped");
+            self.outcome.skipped += 1;
+            return Ok(());
+        }
+        // A fault must overlap the next step, and an adviser must be asked right after the last one.
+        match step {
+            Step::Fault(..) | Step::Wipe(_) | Step::Settle => self.site.tick(),
+            _ => self.site.sleep(PAUSE),
+        }
+    }
+
+    pub fn runs_release(&self, release: Release) -> bool {
+        self.site.hosts.iter().any(|host| host.is_enabled && host.release == release)
+    }
+
+    fn missing_option(&self, step: &Step) -> Option<&'static str> {
+        let options = &self.site.options;
+        match step {
+            Step::Install(Release::Old) | Step::Upgrade(_) if options.old_binary.is_none() => {
+                Some("upgrades, which need --old-binary")
+            }
+            Step::Install(Release::Zookeeper) | Step::TakeOver | Step::Export
+                if options.zookeeper.is_none() =>
+            {
+                Some("takeovers and exports, which need --zookeeper")
+            }
+            Step::Fault(_, Condition { fault: Fault::Link(_) | Fault::Outage, .. }) if !options.netns => {
+                Some("link faults, which need --netns")
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether the step applied.
+    fn dispatch(&mut self, step: &Step) -> Result<bool> {
+        let suits_zookeeper =
+            matches!(step, Step::TakeOver | Step::Restart(_) | Step::Fault(..) | Step::Settle);
+        if !suits_zookeeper && !self.members.0.is_empty() {
+            self.take_over()?;
+        }
+        match *step {
+            Step::Install(release) => {
+                (1..=HOSTS).for_each(|id| self.site.install(id, release));
+                Ok(true)
+            }
+            Step::Standalone { host, is_written } => self.run_standalone(host, is_written),
+            Step::Form(ref members) => self.form(members).map(|()| true),
+            Step::Edit { ref members, ref on } => self.edit(members, on.as_deref()),
+            Step::AwaitEdit => self.await_edit(),
+            Step::UndoEdit => self.undo_edit(),
+            Step::Mistake(id, mistake) => self.make_mistake(id, mistake),
+            Step::Reconfig(ref members) => self.reconfig(members),
+            Step::Restart(id) => self.restart(id, None),
+            Step::Wipe(id) => self.wipe(id),
+            Step::Copy { from, to } => self.copy(from, to),
+            Step::SaveDirectory(id) => self.save_directory(id),
+            Step::RestoreDirectory(id) => self.restore_directory(id),
+            Step::Reinstall { host, is_written } => self.reinstall(host, is_written),
+            Step::MoveLeader(id) => {
+                Ok(self.site.administer(&["leader", "move", &id.to_string()])?.is_some_and(|it| it.succeeded))
+            }
+            Step::Try(adviser, id) => self.try_stop(adviser, id),
+            Step::Backup => self.back_up(),
+            Step::Restore(id) => self.restore(id),
+            Step::Upgrade(id) => self.restart(id, Some(Release::Current)),
+            Step::TakeOver => self.take_over(),
+            Step::Export => self.export().map(|()| true),
+            Step::Fault(victim, ref condition) => Ok(self.schedule(victim, condition)),
+            Step::Settle => self.site.heal().and_then(|()| self.settle()).map(|()| true),
+        }
+    }
+
+    fn restart(&mut self, id: u8, release: Option<Release>) -> Result<bool> {
+        if !self.site.host(id).is_enabled {
+            return Ok(false);
+        }
+        let install = |site: &mut Site| {
+            release.into_iter().for_each(|release| site.install(id, release));
+            Ok(())
+        };
+        self.site.restart(id, install).map(|()| true)
+    }
+
+    fn schedule(&mut self, victim: Victim, condition: &Condition) -> bool {
+        let hosts = match victim {
+            Victim::Host(id) => vec![id],
+            Victim::Leader => self.site.leader().into_iter().collect(),
+            Victim::All => (1..=HOSTS).collect(),
+        };
+        if hosts.is_empty() {
+            return false;
+        }
+        self.site.faults.advance();
+        self.site.faults.add(hosts, condition);
+        true
+    }
+}

@@ -1,0 +1,239 @@
+//! Generates the plan of a seed. The plan does not depend on the options of the run.
+
+use fastrand::Rng;
+
+use super::members::{HOSTS, Members};
+use super::plan::Plan;
+
+const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
+
+pub fn plan(seed: u64) -> Plan {
+    let mut generator =
+        Generator { rng: Rng::with_seed(seed), steps: Vec::new(), members: Members::default() };
+    // Short plans are more frequent, because they cover more beginnings in the same time.
+    let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
+    generator.begin();
+    while generator.steps.len() < length {
+        generator.episode();
+    }
+    generator.steps.truncate(*STEPS.end());
+    generator.steps.join(";").parse().expect("the generator writes valid steps")
+}
+
+struct Generator {
+    rng: Rng,
+    steps: Vec<String>,
+    /// The members that the operator intends after the steps so far.
+    members: Members,
+}
+
+impl Generator {
+    fn push(&mut self, step: impl Into<String>) {
+        self.steps.push(step.into());
+    }
+
+    fn pick<T>(&mut self, choices: impl IntoIterator<Item = T>) -> T {
+        let mut choices: Vec<T> = choices.into_iter().collect();
+        choices.swap_remove(self.rng.usize(..choices.len()))
+    }
+
+    fn shuffled(&mut self, mut ids: Vec<u8>) -> Vec<u8> {
+        self.rng.shuffle(&mut ids);
+        ids
+    }
+
+    fn written(&mut self) -> &'static str {
+        self.pick(["", "", " written"])
+    }
+
+    fn begin(&mut self) {
+        self.members = Members::of_voters(1..=self.pick([1, 3, 3, 3, 3, 5]));
+        let form = format!("form {}", self.members);
+        match self.rng.u8(..12) {
+            0..=4 => {
+                for host in 1..=HOSTS {
+                    if self.rng.u8(..4) < if self.members.contains(host) { 3 } else { 1 } {
+                        let written = self.written();
+                        self.push(format!("standalone {host}{written}"));
+                    }
+                }
+                self.push(form);
+            }
+            5 | 6 => {
+                self.push("install old");
+                self.push(form);
+                self.upgrade();
+            }
+            7 => {
+                self.push("install zookeeper");
+                self.push(form);
+                self.maybe_fault();
+                self.push("take-over");
+            }
+            _ => self.push(form),
+        }
+    }
+
+    /// Upgrades all members. The old release gets no steps that it is known to get wrong.
+    fn upgrade(&mut self) {
+        let order = self.shuffled(self.members.ids());
+        self.push("settle");
+        if order.len() == 1 && self.rng.bool() {
+            self.members = Members::of_voters(1..=3);
+            let on = self.pick(["1", "2,1"]);
+            self.push(format!("edit 1,2,3 on {on}"));
+        }
+        for host in order {
+            self.maybe_fault();
+            self.push(format!("upgrade {host}"));
+        }
+    }
+
+    /// Adds a few related steps.
+    fn episode(&mut self) {
+        if self.members.tolerance() == 0 && self.rng.u8(..3) > 0 {
+            return self.change_members();
+        }
+        let ids = self.shuffled(self.members.ids());
+        let (one, other) = (ids[0], ids[ids.len() - 1]);
+        match self.rng.u8(..40) {
+            0..=5 => {
+                let fault = self.pick(["stalled-disk", "stalled-disk", "stalled-disk", "pause", "outage"]);
+                self.push("settle");
+                self.push(format!("fault {one} {fault}:for=1s"));
+                self.try_stop(other);
+            }
+            6..=8 => {
+                self.maybe_fault();
+                self.try_stop(one);
+            }
+            9..=18 => self.change_members(),
+            19..=21 => {
+                let mistake = self.pick(["port", "missing", "extra"]);
+                for host in ids.into_iter().take(self.pick([1, 1, 2])) {
+                    self.push(format!("mistake {host} {mistake}"));
+                }
+            }
+            22..=29 => {
+                self.maybe_fault();
+                self.damage(one, other);
+                if self.rng.bool() {
+                    self.try_stop(other);
+                }
+            }
+            30..=32 => {
+                self.push("backup");
+                self.maybe_fault();
+                self.push(format!("restore {one}"));
+            }
+            33 => {
+                self.maybe_fault();
+                self.push("export");
+                self.push("take-over");
+            }
+            _ => {
+                self.maybe_fault();
+                let step = self.pick(["restart", "move-leader"]);
+                self.push(format!("{step} {one}"));
+            }
+        }
+    }
+
+    fn try_stop(&mut self, host: u8) {
+        let adviser = self.pick(["upgrade-check", "upgrade-check", "drain", "status", "mntr"]);
+        self.push(format!("try {adviser} {host}"));
+    }
+
+    fn damage(&mut self, host: u8, other: u8) {
+        match self.rng.u8(..7) {
+            0 | 1 => self.push(format!("wipe {host}")),
+            2 => self.push(format!("copy {other} to {host}")),
+            3 => {
+                self.push(format!("save-directory {host}"));
+                self.maybe_fault();
+                self.push(format!("restore-directory {host}"));
+            }
+            _ => {
+                let written = self.written();
+                self.push(format!("reinstall {host}{written}"));
+            }
+        }
+    }
+
+    fn change_members(&mut self) {
+        let next = self.next_members();
+        self.maybe_fault();
+        if self.rng.u8(..3) == 0 {
+            self.push(format!("reconfig {next}"));
+        } else {
+            let mut on = self.shuffled(next.ids());
+            on.truncate(self.rng.usize(1..=on.len() + 2));
+            self.push(format!(
+                "edit {next} on {}",
+                on.iter().map(u8::to_string).collect::<Vec<_>>().join(",")
+            ));
+            if next.can_become(&self.members) && self.rng.u8(..3) == 0 {
+                if on.len() > next.0.len() / 2 && self.rng.u8(..3) > 0 {
+                    self.push("await-edit");
+                }
+                self.maybe_fault();
+                return self.push("undo-edit");
+            }
+        }
+        self.members = next;
+    }
+
+    fn next_members(&mut self) -> Members {
+        loop {
+            let hosts = self.shuffled((1..=HOSTS).collect());
+            let (voters, observers) = self.pick([(3, 0), (3, 0), (3, 1), (3, 2), (4, 0), (5, 0), (5, 0)]);
+            let members = hosts.into_iter().take(voters + observers).enumerate();
+            let next = Members(members.map(|(at, id)| (id, at < voters)).collect());
+            if next != self.members && self.members.can_become(&next) {
+                return next;
+            }
+        }
+    }
+
+    /// Adds a fault that starts before or during the next step, two times out of three.
+    fn maybe_fault(&mut self) {
+        if self.rng.u8(..3) == 0 {
+            return;
+        }
+        let host = self.pick(self.members.ids()).to_string();
+        let victim = self.pick([&host, &host, &host, "leader", "leader", "all"]);
+        let fault = self.pick([
+            "down:",
+            "down:",
+            "down:",
+            "pause:",
+            "stalled-disk:",
+            "slow-disk:sync=200ms,",
+            "outage:",
+            "link:rtt=80ms,loss=2%,",
+        ]);
+        let (at, lasts) = (self.pick([0, 0, 1, 2, 4, 8, 12]) * 100, self.rng.u32(2..=25) * 100);
+        self.push(format!("fault {victim} {fault}at={at}ms,for={lasts}ms"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn seeds_give_repeatable_plans_with_every_kind_of_step() {
+        let mut kinds = BTreeSet::new();
+        for seed in 0..200 {
+            let steps = plan(seed);
+            assert!(STEPS.contains(&steps.steps().len()), "{steps}");
+            assert_eq!(steps.to_string(), plan(seed).to_string());
+            kinds.extend(
+                steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
+            );
+        }
+        assert_eq!(kinds.len(), 23, "{kinds:?}");
+    }
+}

@@ -1,0 +1,228 @@
+//! The hosts and their network. Every wait goes through [`Site::wait`], which keeps faults and supervisors running.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ostler_testkit::ports;
+
+use super::host::{Host, Ports};
+use super::ledger::SharedLedger;
+use super::members::{HOSTS, Members};
+use super::schedule::Schedule;
+use super::step::Release;
+use super::trial::Options;
+use crate::compare::deployment::Program;
+use crate::compare::injector::State;
+use crate::compare::links::Links;
+use crate::network::{self, Network};
+use crate::preload::Library;
+use crate::server::{POLL_INTERVAL, Server};
+use crate::timeline::Timeline;
+use crate::{Failure, Result};
+
+/// Timeout for anything that must happen, long enough for a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval for polling servers.
+pub const QUERY_INTERVAL: Duration = Duration::from_millis(100);
+/// Time after SIGTERM until SIGKILL. A server whose disk hangs may not exit.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that the operator gives a restarted server to serve before turning to the next.
+const RESTART_WAIT: Duration = Duration::from_secs(1);
+const PORTS_PER_HOST: usize = 5;
+const ZOOKEEPER_HEAP_MIB: u64 = 128;
+
+pub struct Site {
+    pub hosts: Vec<Host>,
+    pub faults: Schedule,
+    pub ledger: SharedLedger,
+    pub timeline: Timeline,
+    pub options: Options,
+    pub dir: PathBuf,
+    links: Option<Links>,
+    /// The faults of each host at the last tick.
+    states: Vec<State>,
+    _reserved: ports::Ports,
+    _library: Library,
+}
+
+impl Site {
+    pub fn new(options: &Options, dir: &Path) -> Result<Site> {
+        let library = Library::build(&options.binary).map_err(Failure::Run)?;
+        let make_links = || Network::make(HOSTS).and_then(|_| Links::make(HOSTS));
+        let links = options.netns.then(make_links).transpose()?;
+        let reserved = ports::Ports::reserve(PORTS_PER_HOST * usize::from(HOSTS));
+        let reserved = reserved.map_err(|error| Failure::Run(format!("no free port: {error}")))?;
+        let mut hosts = Vec::new();
+        for (id, ports) in (1..).zip(reserved.as_chunks::<PORTS_PER_HOST>().0) {
+            let &[client, quorum, election, standalone, unused] = ports;
+            let ip = if options.netns { network::address(id) } else { Ipv4Addr::LOCALHOST.to_string() };
+            let address = format!("{ip}:{client}").parse().expect("the address is numeric");
+            let name = format!("server-{id}");
+            let control = Some(library.control(&name)?);
+            let server = Server::new(dir.join(name), id, address, &options.binary, options.netns, control)?;
+            hosts.push(Host::new(server, Ports { quorum, election, standalone, unused }));
+        }
+        Ok(Site {
+            hosts,
+            faults: Schedule::new(),
+            ledger: SharedLedger::default(),
+            timeline: Timeline::start(),
+            options: options.clone(),
+            dir: dir.to_owned(),
+            links,
+            states: vec![State::default(); HOSTS.into()],
+            _reserved: reserved,
+            _library: library,
+        })
+    }
+
+    pub fn host(&self, id: u8) -> &Host {
+        &self.hosts[usize::from(id) - 1]
+    }
+
+    pub fn host_mut(&mut self, id: u8) -> &mut Host {
+        &mut self.hosts[usize::from(id) - 1]
+    }
+
+    /// Returns the ids of the hosts that meet a condition.
+    pub fn select(&self, condition: impl Fn(&Host) -> bool) -> Vec<u8> {
+        self.hosts.iter().filter(|host| condition(host)).map(|host| host.server.id).collect()
+    }
+
+    pub fn leader(&self) -> Option<u8> {
+        self.hosts.iter().find(|host| host.leads()).map(|host| host.server.id)
+    }
+
+    pub fn addresses(&self, members: &Members) -> Vec<SocketAddr> {
+        members.ids().into_iter().map(|id| self.host(id).server.address).collect()
+    }
+
+    /// Returns the program of a release, unless its option is missing.
+    pub fn program(&self, release: Release) -> Option<Program> {
+        match release {
+            Release::Current => Some(Program::Ostler(self.options.binary.clone())),
+            Release::Old => self.options.old_binary.clone().map(Program::Ostler),
+            Release::Zookeeper => {
+                self.options.zookeeper.clone().map(|classpath| Program::Zookeeper { classpath })
+            }
+        }
+    }
+
+    /// Sets the program for the host's next start.
+    pub fn install(&mut self, id: u8, release: Release) {
+        let program = self.program(release).expect("steps without their option are left out");
+        let host = self.host_mut(id);
+        host.server.install(program.binary(), program.arguments(ZOOKEEPER_HEAP_MIB));
+        host.release = release;
+    }
+
+    /// Stops servers with SIGTERM, all at once.
+    pub fn stop(&mut self, ids: &[u8]) -> Result<()> {
+        for &id in ids {
+            let host = self.host_mut(id);
+            (host.is_enabled, host.has_refused_data) = (false, false);
+            host.server.resume();
+            host.server.terminate();
+        }
+        self.wait(STOP_TIMEOUT, POLL_INTERVAL, |site| ids.iter().all(|&id| !site.host(id).server.runs()))?;
+        ids.iter().try_for_each(|&id| self.host_mut(id).server.kill())
+    }
+
+    pub fn stop_all(&mut self) -> Result<()> {
+        self.stop(&self.select(|_| true))
+    }
+
+    /// Starts servers without waiting for them.
+    pub fn start(&mut self, ids: &[u8]) -> Result<()> {
+        self.timeline.record(format!("starting servers {ids:?}"));
+        ids.iter().for_each(|&id| self.host_mut(id).is_enabled = true);
+        self.tick()
+    }
+
+    /// Stops a server, changes its host, and starts it again.
+    pub fn restart(&mut self, id: u8, change: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
+        let was_serving = self.host(id).serves();
+        self.stop(&[id])?;
+        change(self)?;
+        self.start(&[id])?;
+        let is_back = |host: &Host| if was_serving { host.serves() } else { !host.ask("srvr").is_empty() };
+        self.wait(RESTART_WAIT, QUERY_INTERVAL, |site| is_back(site.host(id))).map(drop)
+    }
+
+    /// Empties a stopped server's `dataDir`.
+    pub fn empty(&mut self, id: u8) -> Result<()> {
+        self.discard_standalone_write(id);
+        self.host_mut(id).empty()
+    }
+
+    pub fn discard_standalone_write(&mut self, id: u8) {
+        if let Some(path) = self.host_mut(id).standalone_write.take() {
+            self.ledger.lock().standalone_writes.remove(&path);
+        }
+    }
+
+    /// Returns whether any server acknowledges a new write in time.
+    pub fn await_write(&mut self) -> Result<bool> {
+        let now = self.timeline.now();
+        self.wait(TIMEOUT, POLL_INTERVAL, |site| site.ledger.lock().has_write_since(now, None))
+    }
+
+    pub fn await_end_of_faults(&mut self) -> Result<()> {
+        self.wait(TIMEOUT, POLL_INTERVAL, |site| site.faults.is_empty()).map(drop)
+    }
+
+    pub fn heal(&mut self) -> Result<()> {
+        self.faults.clear();
+        self.tick()
+    }
+
+    pub fn sleep(&mut self, time: Duration) -> Result<()> {
+        self.wait(time, time, |_| false).map(drop)
+    }
+
+    /// Evaluates a condition every `interval`, and returns whether it held within `limit`.
+    pub fn wait(
+        &mut self,
+        limit: Duration,
+        interval: Duration,
+        mut is_met: impl FnMut(&Site) -> bool,
+    ) -> Result<bool> {
+        let (started, mut due) = (Instant::now(), Instant::now());
+        loop {
+            self.tick()?;
+            let is_last = started.elapsed() >= limit;
+            if is_last || Instant::now() >= due {
+                let is_met = is_met(self);
+                if is_met || is_last {
+                    return Ok(is_met);
+                }
+                due = Instant::now() + interval;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    pub fn tick(&mut self) -> Result<()> {
+        if let Some(violation) = self.ledger.lock().violation.clone() {
+            return Err(Failure::Broken(violation));
+        }
+        self.faults.advance();
+        let states: Vec<_> = (1..=HOSTS).map(|id| self.faults.state(id)).collect();
+        if states != self.states {
+            let faulty: Vec<_> = (1..)
+                .zip(&states)
+                .filter(|(_, state)| **state != State::default())
+                .map(|(id, _): (u8, _)| id)
+                .collect();
+            self.timeline.record(format!("faults are active on servers {faulty:?}"));
+            self.faults.changed = Some(Instant::now());
+            self.links.iter().for_each(|links| links.set(|id| states[usize::from(id) - 1].link));
+            self.states = states;
+        }
+        self.hosts
+            .iter_mut()
+            .zip(&self.states)
+            .try_for_each(|(host, state)| host.supervise(state, &self.timeline))
+    }
+}

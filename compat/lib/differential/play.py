@@ -2,6 +2,7 @@
 
 After every step, each connection is asked for a `sync`: whatever events the step caused have arrived before the answer.
 So the record says, for every connection, what came in which order between any two steps.
+Before a request about watches, `exists` records which of its znodes the connection may not read.
 """
 
 import socket
@@ -11,11 +12,14 @@ import jute
 from jute import ERRORS, EVENTS, OPCODES, SHAPES, Reader
 from session import Connection
 
+from .generate import GOOD_PATHS
+
 TIMEOUT_S = 20
 # Which identities scheme `auth` stands for is a set.
 REPLIES = dict(SHAPES) | {OPCODES["getACL"]: "acl_unordered stat"}
 SUPER = ("digest", "super:test")
 BARRIER_XID = 1_000_000
+PROBE_XID = 1_000_001
 
 
 class Names:
@@ -209,13 +213,16 @@ class Run:
     def ask(self, name, client, requests):
         expected, out = [], b""
         for op, fields in requests:
+            for path in watched_paths(op, fields):
+                out += framed(PROBE_XID, OPCODES["exists"], self.body("exists", {"path": path}))
+                expected.append((PROBE_XID, OPCODES["exists"], path))
             data, number = self.encode(client, op, fields)
             out += data
-            expected.append(number)
+            expected.append((*number, None))
         try:
             client.connection.socket.sendall(out)
-            for xid, op in expected:
-                while not self.receive(name, client, xid, op):
+            for xid, op, probed in expected:
+                while not self.receive(name, client, xid, op, probed):
                     pass
                 if op == OPCODES["closeSession"]:
                     self.ended(name, client)
@@ -308,7 +315,7 @@ class Run:
             return "/" + self.root + path[1:]
         return path.replace("/~", "/" + self.root)
 
-    def receive(self, name, client, xid, op):
+    def receive(self, name, client, xid, op, probed=None):
         """Writes down the next frame; whether it is the reply to `xid`."""
         frame = client.connection.frame()
         reader = Reader(frame, self.names)
@@ -319,6 +326,10 @@ class Run:
             kind, _, path = reader.int(), reader.int(), reader.string()
             self.lines.append(f"{name}: event {EVENTS.get(kind, kind)} {self.short(path)} [{self.text(reader)}]")
             return False
+        if got == xid == PROBE_XID:
+            if ERRORS.get(err) == "NOAUTH":
+                self.lines.append(f"{name}: may not read {self.short(self.full(probed).encode())}")
+            return True
         try:
             if err == 0 and op in REPLIES:
                 reader.body(REPLIES[op])
@@ -339,6 +350,17 @@ class Run:
 
     def short(self, path):
         return path.decode(errors="replace").replace("/" + self.root, "~")
+
+
+def watched_paths(op: str, fields: dict) -> list[str]:
+    """The paths whose ACLs may affect a request about watches."""
+    if op == "mutated":
+        # The changed byte may turn a path into another.
+        paths = watched_paths(*fields["of"])
+        return paths and paths + GOOD_PATHS
+    if op in ("setWatches", "setWatches2"):
+        return fields["data"] + fields["exist"] + fields["child"]
+    return [fields["path"]] if op in ("checkWatches", "removeWatches") else []
 
 
 def data(value):

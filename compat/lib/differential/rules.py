@@ -11,6 +11,7 @@ QUOTA_EXCEEDED = next(code for code, name in ERRORS.items() if name == "QUOTAEXC
 OK = "00000000"
 # What an answer begins with: whose it is, xid and zxid.
 ANSWER = re.compile(r"(\w+): (\w+) \[([0-9a-f]{8} \{.*?\}) ")
+UNREADABLE = re.compile(r"(\w+): may not read (.*)")
 # The results of a multi that failed: an error for each operation.
 FAILED_MULTI = re.compile(r"((?: ffffffff 00 [0-9a-f]{8} [0-9a-f]{8})+) ffffffff 01 ffffffff\]$")
 
@@ -112,7 +113,33 @@ def undecodable_multi_read(step, theirs, ours):
     return [line.replace(" ffffffff01ffffffff]", "]") for line in theirs] == ours
 
 
+def without_unreadable_events(theirs: list[str]) -> list[str]:
+    """The lines without the events that setWatches sends for znodes that the connection may not read."""
+    kept, hidden = [], ()
+    for line in theirs:
+        if unreadable := UNREADABLE.fullmatch(line):
+            kinds = ("NodeCreated", "NodeDataChanged", "NodeChildrenChanged")
+            hidden += tuple(f"{unreadable[1]}: event {kind} {unreadable[2]} [" for kind in kinds)
+        elif ": event " not in line:
+            hidden = ()
+        if not line.startswith(hidden):
+            kept.append(line)
+    return kept
+
+
+def watch_on_an_unreadable_znode(step: list, theirs: list[str], ours: list[str]) -> bool:
+    """Only Apache ZooKeeper finds a watch on a znode that the connection may not read."""
+    line, other = first_difference(theirs, ours)
+    if not (": ok [" in line and ": NOWATCHER [" in other and answers_the_same(line, other)):
+        return False
+    at = theirs.index(line)
+    is_one_shot = any(op == "mutated" or fields.get("type") in (1, 2, 3) for op, fields in requests(step))
+    return is_one_shot and at > 0 and UNREADABLE.fullmatch(theirs[at - 1]) is not None
+
+
 RULES = [
+    Rule("setWatches for a znode without READ", corrects=without_unreadable_events),
+    Rule("checkWatches and removeWatches without READ", watch_on_an_unreadable_znode),
     Rule("a multiRead that cannot be decoded", undecodable_multi_read, ends=False),
     Rule("lastZxidSeen of a returning client", zxid_of_the_future, ends=False),
     Rule("ephemerals of an ended session", ephemerals_in_another_order, ends=False),

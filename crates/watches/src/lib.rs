@@ -306,15 +306,6 @@ impl WatchTable {
         }
     }
 
-    /// The connections whose one-shot watches [`trigger`](Self::trigger) would consume.
-    pub fn consumers(&self, event: EventType, path: &str) -> Vec<ConnId> {
-        let mut connections = Vec::new();
-        if let Some(path) = self.paths.find(path) {
-            self.collect(path, Modes::consumed_by(event), &mut SmallVec::new(), &mut connections);
-        }
-        connections
-    }
-
     /// Exempts the present and future watches of a connection from [`trigger`](Self::trigger), or ends that.
     pub fn set_suspended(&mut self, connection: ConnId, is_suspended: bool) {
         if is_suspended {
@@ -324,20 +315,17 @@ impl WatchTable {
         }
     }
 
-    /// Triggers the watches of one connection. Returns `None` if it gets no event, and otherwise whether a one-shot watch was consumed.
-    pub fn trigger_for(&mut self, connection: ConnId, event: EventType, path: &str) -> Option<bool> {
-        let watcher = *self.by_connection.get(&connection)?;
-        let held = |path, modes| {
-            let id = self.paths.find(path)?;
-            Some((id, self.modes(id, watcher))).filter(|(_, held)| held.intersects(modes))
-        };
-        if let Some((id, modes)) = held(path, Modes::triggered_by(event)) {
+    /// Triggers the watches of one connection. Returns whether it gets the event.
+    pub fn trigger_for(&mut self, connection: ConnId, event: EventType, path: &str) -> bool {
+        let Some(&watcher) = self.by_connection.get(&connection) else { return false };
+        let held =
+            |path, modes| self.paths.find(path).filter(|&id| self.modes(id, watcher).intersects(modes));
+        if let Some(id) = held(path, Modes::triggered_by(event)) {
             self.take(id, watcher, Modes::consumed_by(event));
-            return Some(modes.intersects(Modes::consumed_by(event)));
+            return true;
         }
         let may_be_below = event != EventType::NodeChildrenChanged;
-        (may_be_below && self.ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some()))
-            .then_some(false)
+        may_be_below && self.ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some())
     }
 
     /// The ancestors of a path that may have a recursive watch, nearest first. Hashing all would be quadratic in the depth.

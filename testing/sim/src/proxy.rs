@@ -71,6 +71,9 @@ impl World {
         if !self.options.is_proxied || has_role || (self.options.seed / 2 + client as u64) % 4 == 3 {
             return self.connect(client, server);
         }
+        if let Some(client) = self.clients.get_mut(client) {
+            client.table().is_proxied = true;
+        }
         let local = self.connect(client, server);
         (self.sockets[local].route, self.sockets[local].blocked_until) = (Route::ToProxy, 0);
         let proxy = Proxy {

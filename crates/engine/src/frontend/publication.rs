@@ -4,7 +4,6 @@ use ostler_tree::acl::AclList;
 use ostler_tree::{Change, EndCause, MultiResult, OpResult, State, Verdict};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
-use ostler_wire::proxy::{Notice, WatchModes};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::Frontend;
@@ -125,11 +124,6 @@ impl Frontend {
 
     /// Sends an event to every connection that watches and may read the znode.
     fn notify(&mut self, change: &Change, state: &State, now: MonoTime) {
-        if self.replays.has_connections && !change.acl.allows(Perms::READ, &[]) {
-            for id in self.watches.consumers(change.event, &change.path) {
-                self.report_withheld(id, (change.event, &change.path), &change.acl, state);
-            }
-        }
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
@@ -141,26 +135,6 @@ impl Frontend {
             }
         }
         self.notified = notified;
-    }
-
-    /// Tells a proxy that an event consumes a one-shot watch, if its client will not get that event.
-    pub(super) fn report_withheld(
-        &mut self,
-        id: ConnId,
-        (event, path): (EventType, &str),
-        acl: &AclList,
-        state: &State,
-    ) {
-        if let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.is_proxied())
-            && !state.settings().skip_acl
-            && !acl.allows(Perms::READ, &connection.auth)
-        {
-            connection.notify_proxy(&Notice::Unwatched {
-                modes: WatchModes::consumed_by(event),
-                path: path.into(),
-            });
-            self.flush(id);
-        }
     }
 
     /// Sends the event of a triggered watch, if `acl` lets the connection read the znode. `None` stands for one that is open to all.
@@ -178,7 +152,8 @@ impl Frontend {
         else {
             return;
         };
-        // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
+        // The one-shot watch is used up even if the event is withheld, as in ZooKeeper. A proxy gets no notice of that, because
+        // any client can act as one. It sets the watch again after a move, as a client does after a reconnect.
         let may_read =
             state.settings().skip_acl || acl.is_none_or(|acl| acl.allows(Perms::READ, &connection.auth));
         if !may_read {

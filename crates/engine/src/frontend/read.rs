@@ -142,8 +142,13 @@ impl Frontend {
             return Err(UNDECODABLE);
         };
         // The other requests read many znodes, or set watches, which would get only some of a command's events.
-        self.require_settled(cx, || {
-            matches!(op, OpCode::Sync | OpCode::WhoAmI | OpCode::CheckWatches | OpCode::RemoveWatches)
+        self.require_settled(cx, || match &decoded {
+            Request::Sync { .. } | Request::WhoAmI => true,
+            // Only the ACL of a watched znode affects the reply.
+            Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind } => {
+                !self.watches.holds(id, path, *kind) || cx.state.is_settled_at(path)
+            }
+            _ => false,
         })?;
         let mut result = Ok(());
         match &decoded {
@@ -252,14 +257,15 @@ impl Frontend {
                 persistent_recursive.iter().for_each(|path| self.watch(id, path, Modes::RECURSIVE));
             }
             Request::CheckWatches { path, kind } => {
-                if !self.watches.holds(id, path, *kind) {
+                if !self.shows_watch(id, path, *kind, cx.view) {
                     return Err(ErrorCode::NoWatcher);
                 }
             }
             Request::RemoveWatches { path, kind } => {
-                if !self.watches.remove(id, path, *kind) {
+                if !self.shows_watch(id, path, *kind, cx.view) {
                     return Err(ErrorCode::NoWatcher);
                 }
+                self.watches.remove(id, path, *kind);
                 self.connections[id]
                     .notify_proxy(&Notice::Unwatched { modes: (*kind).into(), path: path.clone() });
                 self.count_watch(id, path);

@@ -251,11 +251,8 @@ impl Frontend {
             self.replays.replayed += transaction.changes().len();
             for change in transaction.changes() {
                 if let ChangeKind::Event(event) = change.kind
-                    && let Some(is_consumed) = self.watches.trigger_for(id, event, change.path)
+                    && self.watches.trigger_for(id, event, change.path)
                 {
-                    if is_consumed {
-                        self.report_withheld(id, (event, change.path), change.acl, state);
-                    }
                     self.watching_changed();
                     self.send_event(id, (transaction.zxid, event, change.path), Some(change.acl), state, now);
                 }

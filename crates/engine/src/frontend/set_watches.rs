@@ -9,9 +9,10 @@
 //! reconnect. So no frame carries a zxid while watches that may have missed events remain to be restored (invariant
 //! 7a).
 
-use ostler_tree::State;
+use ostler_tree::{State, View};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, EventType, Zxid};
+use ostler_types::{ErrorCode, EventType, Perms, WatcherKind, Zxid};
+use ostler_wire::proxy::Notice;
 use ostler_wire::{SetWatches, WatchList, event};
 
 use super::Frontend;
@@ -64,7 +65,7 @@ impl Frontend {
         }
     }
 
-    /// Sets one watch, or sends the event that it has missed since `since`.
+    /// Sets one watch, or sends the event that it has missed since `since` if the connection may read the znode.
     pub(super) fn restore_watch(
         &mut self,
         id: ConnId,
@@ -87,19 +88,40 @@ impl Frontend {
             },
             WatchList::Persistent | WatchList::PersistentRecursive => None,
         };
+        let modes = match list {
+            WatchList::Data | WatchList::Exist => Modes::DATA,
+            WatchList::Child => Modes::CHILD,
+            WatchList::Persistent => Modes::PERSISTENT,
+            WatchList::PersistentRecursive => Modes::RECURSIVE,
+        };
         match missed {
+            None => self.watch(id, path, modes),
+            // The watch is used up, as in ZooKeeper 3.9.6. Any client can act as a proxy, so it gets the notice of a watch that was set.
+            Some(_) if self.is_unreadable(id, path, state.view()) => {
+                self.connections[id].notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() })
+            }
             Some(event) => self.catch_up(id, event, path),
-            None => self.watch(
-                id,
-                path,
-                match list {
-                    WatchList::Data | WatchList::Exist => Modes::DATA,
-                    WatchList::Child => Modes::CHILD,
-                    WatchList::Persistent => Modes::PERSISTENT,
-                    WatchList::PersistentRecursive => Modes::RECURSIVE,
-                },
-            ),
         }
+    }
+
+    /// Whether checkWatches and removeWatches find a watch. Without READ they ignore one-shot watches: the absence of one shows that
+    /// the znode has changed, so a binary search with setWatches would find its zxids.
+    pub(super) fn shows_watch(&self, id: ConnId, path: &str, kind: WatcherKind, view: View<'_>) -> bool {
+        let holds = |kind| self.watches.holds(id, path, kind);
+        match kind {
+            WatcherKind::Persistent | WatcherKind::PersistentRecursive => holds(kind),
+            WatcherKind::Any if holds(WatcherKind::Persistent) || holds(WatcherKind::PersistentRecursive) => {
+                true
+            }
+            WatcherKind::Any | WatcherKind::Data | WatcherKind::Children => {
+                holds(kind) && !self.is_unreadable(id, path, view)
+            }
+        }
+    }
+
+    /// Whether the znode exists, and the connection lacks READ on it. Every client may know that a znode is missing.
+    fn is_unreadable(&self, id: ConnId, path: &str, view: View<'_>) -> bool {
+        view.lookup(path).is_some_and(|znode| !view.allows(znode, Perms::READ, &self.connections[id].auth))
     }
 
     fn catch_up(&mut self, id: ConnId, kind: EventType, path: &str) {

@@ -35,5 +35,6 @@ mod scale;
 mod scripts;
 mod sessions;
 mod tenants;
+mod unreadable_watches;
 mod watches;
 mod world;

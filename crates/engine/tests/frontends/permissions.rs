@@ -72,7 +72,7 @@ fn zookeeper_cases(op: OpCode) -> Vec<Case> {
             .into_iter()
             .flat_map(|read| reads(Request::MultiRead(vec![read])))
             .collect(),
-        // The permission is checked for each event: see `events_need_read`.
+        // The permission is checked for each event: see `events_need_read`, and `unreadable_watches.rs`.
         OpCode::AddWatch | OpCode::SetWatches | OpCode::SetWatches2 => Vec::new(),
         // It needs members; `reconfig.txt` among the transcripts of the tree has its permission.
         OpCode::Reconfig => Vec::new(),

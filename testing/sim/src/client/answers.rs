@@ -150,7 +150,8 @@ impl World {
                 };
                 let what = (&**path, *kind, sent.op == OpCode::RemoveWatches);
                 let table = &mut self.clients[client].table;
-                self.promises.watches.asked(client, table, what, answer.map(|_| ()))?;
+                let answer = (zxid, answer.map(|_| ()));
+                self.promises.watches.asked(client, table, what, answer, &self.promises.model)?;
             }
             Purpose::Records => self.check_records(client, &answer)?,
             Purpose::Kill(victim) => self.check_kill(client, *victim, &answer)?,

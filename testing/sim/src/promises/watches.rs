@@ -49,6 +49,8 @@ pub(crate) struct Table {
     who: Vec<AuthId>,
     /// One-shot watches consumed by events that this client may not see.
     used_up: Vec<(Kind, String)>,
+    /// A proxy sets the watches of `used_up` again when it moves the session, which the client cannot observe.
+    pub(crate) is_proxied: bool,
     /// The most recent events that the client may not see.
     withheld: VecDeque<(i64, Change)>,
     /// Changes up to this zxid have been processed.
@@ -76,7 +78,7 @@ impl Table {
 
     /// Empties the table.
     pub(crate) fn clear(&mut self) {
-        *self = Table::of(std::mem::take(&mut self.who));
+        *self = Table { is_proxied: self.is_proxied, ..Table::of(std::mem::take(&mut self.who)) };
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -192,25 +194,46 @@ impl Table {
             self.withheld.push_front((zxid, change.clone()));
         } else if is_watched {
             // An event now means that the watch was consumed.
-            self.used_up.retain(|(kind, of)| {
-                of != path || if *kind == Kind::Child { !touches_children } else { !touches_data }
-            });
+            self.forget_used_up(change);
             self.expected.push_back(Expected { zxid, event: change.clone(), data, child });
         }
     }
 
+    /// Removes the watches that a delivered event consumes from `used_up`. Returns whether there were any.
+    fn forget_used_up(&mut self, (event, path): &Change) -> bool {
+        let is_consumed = |kind| match event {
+            EventType::NodeDeleted => true,
+            EventType::NodeChildrenChanged => kind == Kind::Child,
+            EventType::NodeCreated | EventType::NodeDataChanged => kind != Kind::Child,
+        };
+        let before = self.used_up.len();
+        self.used_up.retain(|(kind, of)| of != path || !is_consumed(*kind));
+        self.used_up.len() < before
+    }
+
+    /// Accepts one event for a watch that a proxy may have set again.
+    fn take_revived(&mut self, event: &Change) -> bool {
+        self.is_proxied && self.forget_used_up(event)
+    }
+
+    /// Whether the znode exists at `zxid`, and this client may not read it.
+    fn is_unreadable(&self, path: &str, zxid: i64, model: &Model) -> bool {
+        !model.rules.skips_acl
+            && model.znodes.at(path, zxid).is_some_and(|znode| !allows(&znode.acl, READ, &self.who))
+    }
+
     /// The events for a client that knew the state of `since`, when its watches are set again at `zxid`.
     fn catch_up(&mut self, since: i64, zxid: i64, model: &Model) -> Vec<Change> {
-        let mut told = Vec::new();
+        let mut missed = Vec::new();
         self.data.retain(|path, kind| {
-            let event = match (model.znodes.at(path, zxid), kind) {
+            let event = match (model.znodes.at(path, zxid), *kind) {
                 (None, Kind::Exist) => return true,
                 (Some(_), Kind::Exist) => EventType::NodeCreated,
                 (None, _) => EventType::NodeDeleted,
                 (Some(znode), _) if znode.stat.mzxid.0 > since => EventType::NodeDataChanged,
                 (Some(_), _) => return true,
             };
-            told.push((event, path.clone()));
+            missed.push((*kind, event, path.clone()));
             false
         });
         self.child.retain(|path| {
@@ -219,10 +242,13 @@ impl Table {
                 Some(znode) if znode.stat.pzxid.0 > since => EventType::NodeChildrenChanged,
                 Some(_) => return true,
             };
-            told.push((event, path.clone()));
+            missed.push((Kind::Child, event, path.clone()));
             false
         });
-        told
+        let (withheld, told): (Vec<_>, Vec<_>) =
+            missed.into_iter().partition(|(_, _, path)| self.is_unreadable(path, zxid, model));
+        self.used_up.extend(withheld.into_iter().map(|(kind, _, path)| (kind, path)));
+        told.into_iter().map(|(_, event, path)| (event, path)).collect()
     }
 }
 
@@ -239,6 +265,9 @@ impl Watches {
         (self.checks, self.events) = (self.checks + 1, self.events + 1);
         if zxid <= 0 {
             if table.returning.is_none() {
+                if table.take_revived(&event) {
+                    return Ok(());
+                }
                 return violation!(
                     Watches,
                     "client {client} gets catch-up event {event:?} although it missed nothing"
@@ -261,11 +290,16 @@ impl Watches {
                 "client {client}, which is {:?}, gets event {event:?} of {zxid:#x} and may not read that znode",
                 table.who
             ),
-            _ => violation!(
-                Watches,
-                "client {client} gets event {event:?} of {zxid:#x} when {:?} is next",
-                table.expected.front()
-            ),
+            _ => {
+                if next.is_none_or(|next| next >= zxid) && table.take_revived(&event) {
+                    return Ok(());
+                }
+                violation!(
+                    Watches,
+                    "client {client} gets event {event:?} of {zxid:#x} when {:?} is next",
+                    table.expected.front()
+                )
+            }
         }
     }
 

@@ -29,7 +29,12 @@ impl Watches {
         if let Some(lost) = due.difference(held).next() {
             return violation!(Watches, "client {client} has a watch {lost:?}, which no server holds");
         }
-        if let Some(kept) = held.difference(&due).next() {
+        let is_revived = |(name, path): &(String, String)| {
+            let is_used_up =
+                |&(kind, of): &(Kind, &str)| of == name && table.used_up.contains(&(kind, path.clone()));
+            table.is_proxied && kinds.iter().any(is_used_up)
+        };
+        if let Some(kept) = held.difference(&due).find(|watch| !is_revived(watch)) {
             return violation!(Watches, "client {client} has no watch {kept:?}, which a server holds for it");
         }
         Ok(())

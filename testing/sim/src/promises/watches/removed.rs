@@ -1,8 +1,10 @@
-//! checkWatches and removeWatches report correctly whether a watch exists. A removed watch has no more events.
+//! checkWatches and removeWatches report correctly whether a watch exists, except for one-shot watches on a znode that the client
+//! may not read. A removed watch has no more events.
 
 use ostler_types::WatcherKind;
 
 use super::{Kind, Table, Watches};
+use crate::promises::model::Model;
 use crate::promises::{CheckResult, violation};
 
 const NO_WATCHER: i32 = -121;
@@ -54,12 +56,19 @@ impl Watches {
         client: usize,
         table: &mut Table,
         (path, asked, is_removal): (&str, WatcherKind, bool),
-        answer: Result<(), i32>,
+        (zxid, answer): (i64, Result<(), i32>),
+        model: &Model,
     ) -> CheckResult {
         self.checks += 1;
         let kinds = table.kinds(path);
-        let due = if kinds.iter().any(|&kind| covers(asked, kind)) { Ok(()) } else { Err(NO_WATCHER) };
-        if answer != due {
+        let is_unreadable = table.is_unreadable(path, zxid, model);
+        let is_found = |kind| {
+            covers(asked, kind) && (!is_unreadable || matches!(kind, Kind::Persistent | Kind::Recursive))
+        };
+        let due = if kinds.iter().copied().any(is_found) { Ok(()) } else { Err(NO_WATCHER) };
+        let may_be_revived =
+            table.is_proxied && table.used_up.iter().any(|(kind, of)| of == path && is_found(*kind));
+        if answer != due && !(may_be_revived && answer.is_ok()) {
             return violation!(
                 Watches,
                 "client {client} asks for watches of kind {asked:?} on {path} and receives {answer:?}, where it has {kinds:?}"

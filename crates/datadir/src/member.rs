@@ -1,7 +1,6 @@
 //! Startup of an ensemble member's data directories. [`ostler_node::DataPaths`] has the rules; this module adds ZooKeeper
 //! data and interrupted imports.
 
-use std::fs::File;
 use std::path::Path;
 
 use ostler_config::DataConfig;
@@ -9,7 +8,7 @@ use ostler_node::{DataDirState, DataPaths, PriorData, SetAside, StartupHooks, St
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
-use ostler_storage::{DataDir, Identity};
+use ostler_storage::{DataDir, FileLock, Identity};
 use ostler_tree::{HistoryLimits, State};
 use ostler_types::ServerId;
 
@@ -156,7 +155,7 @@ impl StartupHooks for Member<'_> {
 fn remove_interrupted_import(
     config: &DataConfig,
     place: &DataDirState,
-) -> Result<Option<File>, RecoveryError> {
+) -> Result<Option<FileLock>, RecoveryError> {
     let DataDirState::Occupied(_) = place else { return Ok(None) };
     let no_import = lock_out_imports(&config.data_dir)?;
     for dir in [&config.data_log_dir, &config.data_dir] {
@@ -166,7 +165,7 @@ fn remove_interrupted_import(
 }
 
 /// Locks `dir`. Fails if an import is in progress.
-fn lock_out_imports(dir: &Path) -> Result<File, RecoveryError> {
+fn lock_out_imports(dir: &Path) -> Result<FileLock, RecoveryError> {
     match new_data::lock(dir) {
         Ok(lock) => Ok(lock),
         Err(NewDataError::Disk(error)) => Err(error.into()),

@@ -1,6 +1,6 @@
 //! The files of a migration on one host (`docs/reference/live-migration.md`, "Files").
 
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ostler_config::DataConfig;
 use ostler_datadir::offline::new_data::{io_error, sync};
 use ostler_datadir::offline::zookeeper::{FENCE, VERSION_2, write_fence};
-use ostler_storage::private_file;
+use ostler_storage::{FileLock, private_file};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, bail};
@@ -107,20 +107,16 @@ impl Layout {
     }
 
     /// Takes a lock unless it is held.
-    pub fn try_lock(&self, lock: Lock) -> Result<Option<File>> {
-        self.lock_with(lock, File::try_lock)
+    pub fn try_lock(&self, lock: Lock) -> Result<Option<FileLock>> {
+        Ok(FileLock::try_new(self.open_lock(lock)?).ok())
     }
 
-    /// Tests a lock. This makes a concurrent [`try_lock`](Self::try_lock) fail, but not another test.
+    /// Tests a lock. This may make a concurrent [`try_lock`](Self::try_lock) fail, but not another test.
     pub fn is_held(&self, lock: Lock) -> Result<bool> {
-        Ok(self.lock_with(lock, File::try_lock_shared)?.is_none())
+        Ok(FileLock::is_held(&self.open_lock(lock)?))
     }
 
-    fn lock_with(
-        &self,
-        lock: Lock,
-        take: fn(&File) -> std::result::Result<(), TryLockError>,
-    ) -> Result<Option<File>> {
+    fn open_lock(&self, lock: Lock) -> Result<File> {
         let path = self.directory().join(match lock {
             Lock::Agent => "agent.lock",
             Lock::Guard => "guard.lock",
@@ -129,12 +125,7 @@ impl Layout {
             Lock::Stop => "stop.lock",
         });
         let file = private_file().read(true).write(true).create(true).open(&path);
-        let file = file.map_err(|error| self.explain(&path, &error, rustix::process::geteuid().as_raw()))?;
-        match take(&file) {
-            Ok(()) => Ok(Some(file)),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(io_error("lock", &path)(error).into()),
-        }
+        file.map_err(|error| self.explain(&path, &error, rustix::process::geteuid().as_raw()))
     }
 
     /// Describes a failure of `user` to open a file of the directory.

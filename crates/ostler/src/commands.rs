@@ -216,6 +216,9 @@ fn recover(recover: &Recover) -> Exit {
         Ok(Some(done)) => Ok(done),
         Ok(None) => match ostler_server::examine_damaged(&recover.data_dir, log_dir) {
             Ok(survivor) => {
+                if let Some(warning) = survivor.lock_warning() {
+                    eprintln!("ostler: warning: {warning}");
+                }
                 let report = survivor.report();
                 let shown = if recover.json { print(&report.to_json()) } else { print(&report.to_string()) };
                 if shown != Exit::Success || !(recover.yes_i_know || is_confirmed()) {

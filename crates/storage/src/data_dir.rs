@@ -101,7 +101,7 @@ pub struct DataDir {
     disk: Arc<dyn Disk>,
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
-    _locks: Vec<Box<dyn DiskLock>>,
+    locks: Vec<Box<dyn DiskLock>>,
 }
 
 /// All durable data, ready for use.
@@ -205,7 +205,7 @@ impl DataDir {
                 LockError::Io(e) => DiskError::new("lock", &path, e).into(),
             })?);
         }
-        Ok(DataDir { disk, snapshot_dir, log_dir, _locks: locks })
+        Ok(DataDir { disk, snapshot_dir, log_dir, locks })
     }
 
     pub fn snapshot_dir(&self) -> &Path {
@@ -214,6 +214,11 @@ impl DataDir {
 
     pub fn log_dir(&self) -> &Path {
         &self.log_dir
+    }
+
+    /// Describes the risk if the file system has no locks.
+    pub fn lock_warning(&self) -> Option<&str> {
+        self.locks.iter().find_map(|lock| lock.warning())
     }
 
     /// True if there is no data at all, as on a server's first start.

@@ -12,13 +12,15 @@
 //! After a failed sync it is unknown which bytes are durable, and a second sync may falsely succeed because the kernel
 //! may have marked the pages clean. This crate never retries a sync.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use crate::FileLock;
 
 /// Access mode for [`Disk::open`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +93,12 @@ pub trait DiskFile: Send + Sync {
 }
 
 /// A held lock, released on drop.
-pub trait DiskLock: Send + Sync {}
+pub trait DiskLock: Send + Sync {
+    /// See [`FileLock::warning`].
+    fn warning(&self) -> Option<&str> {
+        None
+    }
+}
 
 /// An error from [`Disk::lock`].
 #[derive(Debug, thiserror::Error)]
@@ -152,10 +159,15 @@ pub fn private_file() -> OpenOptions {
 }
 
 struct RealLock {
-    _file: File,
+    _lock: FileLock,
+    warning: Option<String>,
 }
 
-impl DiskLock for RealLock {}
+impl DiskLock for RealLock {
+    fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
+    }
+}
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
@@ -234,20 +246,19 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path, note: &str) -> Result<Box<dyn DiskLock>, LockError> {
         let mut file = private_file().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut tries = 0;
-        loop {
-            match file.try_lock() {
-                Ok(()) => break,
-                Err(TryLockError::WouldBlock) if tries < LOCK_TRIES => {
-                    tries += 1;
-                    std::thread::sleep(LOCK_RETRY);
-                }
-                Err(TryLockError::WouldBlock) => return Err(LockError::Held { holder: holder(&mut file) }),
-                Err(TryLockError::Error(e)) => return Err(e.into()),
-            }
-        }
-        file.set_len(0)?;
-        file.write_all(note.as_bytes())?;
-        Ok(Box::new(RealLock { _file: file }))
+        let lock = loop {
+            file = match FileLock::try_new(file) {
+                Ok(lock) => break lock,
+                Err(file) if tries < LOCK_TRIES => file,
+                Err(mut file) => return Err(LockError::Held { holder: holder(&mut file) }),
+            };
+            tries += 1;
+            std::thread::sleep(LOCK_RETRY);
+        };
+        lock.file().set_len(0)?;
+        lock.file().write_all(note.as_bytes())?;
+        let warning = lock.warning(path).inspect(|warning| tracing::warn!("{warning}"));
+        Ok(Box::new(RealLock { _lock: lock, warning }))
     }
 
     fn lock_holder(&self, path: &Path) -> io::Result<Option<String>> {
@@ -256,11 +267,7 @@ impl Disk for RealDisk {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(e),
         };
-        match file.try_lock_shared() {
-            Ok(()) => Ok(None),
-            Err(TryLockError::WouldBlock) => Ok(Some(holder(&mut file))),
-            Err(TryLockError::Error(e)) => Err(e),
-        }
+        Ok(FileLock::is_held(&file).then(|| holder(&mut file)))
     }
 }
 

@@ -44,6 +44,7 @@ mod check;
 mod data_dir;
 mod disk;
 mod error;
+mod file_lock;
 mod identity;
 mod log;
 #[cfg(any(test, feature = "simulation"))]
@@ -61,6 +62,7 @@ pub use disk::{
     sync_directory,
 };
 pub use error::{AppendError, Damage, DiskError, OpenError, REMEDY};
+pub use file_lock::FileLock;
 pub use identity::{ExpectIdentity, Identity};
 pub use log::{
     Batch, Entry, EntrySink, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES,

@@ -1,11 +1,11 @@
 //! Creates a data directory from a state. The data is written under a temporary name, verified, and then renamed.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ostler_config::{DataConfig, Overrides};
-use ostler_storage::{DiskError, Identity, SUBDIRECTORY};
+use ostler_storage::{DiskError, FileLock, Identity, SUBDIRECTORY};
 use ostler_tree::State;
 
 pub use crate::error::NewDataError;
@@ -15,7 +15,7 @@ use crate::{IMPORT_WORK_DIR as WORK, lost_data, recovery};
 pub struct NewData {
     dirs: Vec<PathBuf>,
     /// Exclude concurrent commands, which would remove this one's work directories.
-    _locks: Vec<File>,
+    _locks: Vec<FileLock>,
 }
 
 impl NewData {
@@ -86,13 +86,9 @@ impl NewData {
 }
 
 /// Locks `dir` while a command creates data in it.
-pub fn lock(dir: &Path) -> Result<File, NewDataError> {
+pub fn lock(dir: &Path) -> Result<FileLock, NewDataError> {
     let file = File::open(dir).map_err(io_error("open", dir))?;
-    match file.try_lock() {
-        Err(TryLockError::WouldBlock) => Err(NewDataError::Busy(dir.to_owned())),
-        // Some file systems cannot lock directories.
-        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
-    }
+    FileLock::try_new(file).map_err(|_| NewDataError::Busy(dir.to_owned()))
 }
 
 /// Returns a closure that wraps an I/O error with its operation and path.

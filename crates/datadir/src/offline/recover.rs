@@ -201,6 +201,11 @@ impl Survivor {
         &self.report
     }
 
+    /// Describes the risk if the lock cannot show that the server is stopped.
+    pub fn lock_warning(&self) -> Option<&str> {
+        self.locked.lock_warning()
+    }
+
     /// Returns the state after the last entry.
     pub fn state(&self) -> &SharedState {
         &self.state

@@ -1,7 +1,7 @@
 //! Performs the protocol's operations on this machine.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use ostler_platform::clock;
 use ostler_platform::listen::{self, PortUse};
 use ostler_platform::random::random_id;
 use ostler_server::Reserved;
-use ostler_storage::SUBDIRECTORY;
+use ostler_storage::{FileLock, SUBDIRECTORY};
 use ostler_tree::State;
 
 use super::initial_state::InitialState;
@@ -41,7 +41,7 @@ pub struct LocalHost {
 struct Held {
     reserved: Option<Reserved>,
     /// The locks that keep ZooKeeper stopped, in the order in which they are taken.
-    locks: Vec<File>,
+    locks: Vec<FileLock>,
     copy: Option<Copy>,
     imported: Option<State>,
     /// The data of Ostler's stopped server.

@@ -60,9 +60,12 @@ pub fn serve(loaded: Loaded, config_file: &Path, overrides: Overrides) -> Result
     }
     check::same_user(&layout)?;
     layout.create()?;
-    let Some(_lock) = layout.try_lock(Lock::Agent)? else {
+    let Some(lock) = layout.try_lock(Lock::Agent)? else {
         bail!("another Ostler server is using {}; stop it first", layout.data_dir.display());
     };
+    if let Some(warning) = lock.warning(&layout.directory()) {
+        tracing::warn!("{warning}");
+    }
     let context = Context {
         config,
         config_file: config_file.to_owned(),

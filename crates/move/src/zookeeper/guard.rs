@@ -2,13 +2,13 @@
 //! Ostler does not affect ZooKeeper.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 use std::time::Duration;
 
+use ostler_storage::FileLock;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process_group};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -63,7 +63,7 @@ pub fn run(layout: &Layout, program: &OsString, arguments: &[OsString]) -> Resul
 
 impl Guard<'_> {
     /// Returns ZooKeeper's lock and the guard's, or `None` after a signal to stop.
-    fn wait_until_allowed(&mut self) -> Result<Option<[File; 2]>> {
+    fn wait_until_allowed(&mut self) -> Result<Option<[FileLock; 2]>> {
         let (mut logged, mut standby) = ("", None);
         let mut waits = (0..WAITS_PER_CHECK).cycle();
         loop {

@@ -1,5 +1,6 @@
 //! The data directory of a server: recovery at startup, and the commands that work on the data of a stopped server.
 
+pub mod completeness;
 pub mod deferred_snapshot;
 mod error;
 pub mod lost_data;
@@ -7,6 +8,7 @@ pub mod member;
 pub mod new_tree;
 pub mod offline;
 pub mod recovery;
+pub mod running_marker;
 pub mod snapshot_purge;
 pub mod take_over;
 #[cfg(any(test, feature = "testing"))]

@@ -116,6 +116,9 @@ pub(crate) enum Command {
     ///
     /// Writes a snapshot that ZooKeeper 3.9 can start from. Znodes, ACLs, quotas and the zxid are preserved. Sessions
     /// are preserved if the server ran with ostler.migrationTrial=true; the report counts the others.
+    ///
+    /// One member of an ensemble may lack acknowledged writes, so use --compare. Without it, a member that crashed or
+    /// whose disk was behind is refused, and any other is exported with a warning. See docs/manual/migration.md.
     ExportZookeeper(ExportZookeeper),
     /// Save, list, inspect or restore snapshots and backups.
     #[command(subcommand)]
@@ -275,6 +278,13 @@ pub(crate) struct ExportZookeeper {
     /// The new dataDir for ZooKeeper. It must not hold a version-2 directory yet.
     #[arg(long, value_name = "NEWDIR")]
     pub(crate) into: PathBuf,
+    /// The output of `ostler check --json` for another stopped member, or its dataDir. Repeat it to cover a majority of the
+    /// voters: the export then has every acknowledged write, or is refused.
+    #[arg(long, value_name = "FILE|DIR")]
+    pub(crate) compare: Vec<PathBuf>,
+    /// Export even if acknowledged writes may be missing.
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Print the result as a line of JSON.
     #[arg(long)]
     pub(crate) json: bool,

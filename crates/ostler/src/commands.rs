@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use ostler_cli::shell::ExportedZnode;
 use ostler_server::config::{self, ConfigError, Loaded, Overrides};
 use ostler_server::{
-    ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging, service_manager,
+    ExportOptions, ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging,
+    service_manager,
 };
 
 use crate::arguments::{
@@ -40,7 +41,7 @@ pub(crate) fn run(arguments: Arguments) -> ExitCode {
         Some(Command::Check(check)) => self::check(&check).into(),
         Some(Command::Recover(recover)) => self::recover(&recover).into(),
         Some(Command::ImportZookeeper(import)) => import_zookeeper(import).into(),
-        Some(Command::ExportZookeeper(export)) => export_zookeeper(&export).into(),
+        Some(Command::ExportZookeeper(export)) => export_zookeeper(export).into(),
         Some(Command::Move(command)) => ostler_move::run(&command),
         Some(Command::Snapshot(command)) => snapshots::run(command),
         Some(Command::Bench(bench)) => ostler_bench::run(&bench),
@@ -269,13 +270,18 @@ fn import_export(options: &ImportOptions, on_progress: Tell<'_>) -> Result<Impor
     ostler_server::import_seen(options, znodes.map(|znode| znode.map(seen)), on_progress)
 }
 
-fn export_zookeeper(export: &ExportZookeeper) -> Exit {
-    let ExportZookeeper { data_dir, log_dir, into, json } = export;
-    make_data(|on_progress| {
-        let log_dir = log_dir.as_ref().unwrap_or(data_dir);
-        let report = ostler_server::export_zookeeper(data_dir, log_dir, into, on_progress)?;
-        Ok::<_, MigrationError>((if *json { report.to_json() } else { report.to_string() }, true))
-    })
+fn export_zookeeper(export: ExportZookeeper) -> Exit {
+    let ExportZookeeper { data_dir, log_dir, into, compare, accept_loss, json } = export;
+    let data_log_dir = log_dir.unwrap_or_else(|| data_dir.clone());
+    let options = ExportOptions { data_dir, data_log_dir, into, compare, accept_loss };
+    let mut warnings = Vec::new();
+    let exit = make_data(|on_progress| {
+        let mut report = ostler_server::export_zookeeper(&options, on_progress)?;
+        warnings.append(&mut report.warnings);
+        Ok::<_, MigrationError>((if json { report.to_json() } else { report.to_string() }, true))
+    });
+    warnings.iter().for_each(|warning| eprintln!("ostler: warning: {warning}"));
+    exit
 }
 
 /// Runs `work` with a progress indicator and prints its report. `work` also returns whether the result is a success.

@@ -12,11 +12,11 @@ pub use ostler_admin::four_letter as words;
 pub use ostler_backup as backup;
 pub use ostler_config as config;
 pub use ostler_datadir::offline::{
-    CheckReport, ExportReport, ImportOptions, ImportReport, KeeperError, MigrationError, NewCluster,
-    NewDataError, Origin, RecoverError, RecoverReport, RestoreError, RestoreOptions, RestoreReport,
-    SeenZnode, StateSummary, Survivor, Tell, check, examine, examine_damaged, export_zookeeper,
-    finish_interrupted, import_seen, import_zookeeper, point_in_time as past, restore_past, restore_snapshot,
-    verify_snapshot,
+    CheckReport, ExportOptions, ExportReport, ImportOptions, ImportReport, KeeperError, MigrationError,
+    NewCluster, NewDataError, Origin, RecoverError, RecoverReport, RestoreError, RestoreOptions,
+    RestoreReport, SeenZnode, StateSummary, Survivor, Tell, check, examine, examine_damaged,
+    export_zookeeper, finish_interrupted, import_seen, import_zookeeper, point_in_time as past, restore_past,
+    restore_snapshot, verify_snapshot,
 };
 pub use ostler_datadir::recovery::RecoveryError;
 pub use ostler_peers as peers;

@@ -39,6 +39,7 @@ use ostler_admin::supervision::Supervision;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
 use ostler_datadir::recovery::{Recovered, RecoveryError};
+use ostler_datadir::running_marker::RunningMarker;
 use ostler_node::DataError;
 use ostler_peers::{Peers, SecretError};
 use ostler_platform::bandwidth_limit::BandwidthLimit;
@@ -172,6 +173,8 @@ pub struct Server {
     audit: Option<AuditThread>,
     /// Stops the backup threads when dropped.
     backups: Vec<Sender<()>>,
+    /// `None` without peers: no write is then acknowledged before it is on this disk.
+    running_marker: Option<Arc<RunningMarker>>,
     /// Holds the lock on the data directory while the server runs.
     data: ostler_storage::DataDir,
 }
@@ -293,6 +296,9 @@ impl Server {
             offer,
         } = data;
         let addresses = ports.addresses;
+        let is_empty = state.applied_index().0 == 0 && log_tail.entries.is_empty();
+        let running_marker =
+            peers.is_some().then(|| Arc::new(RunningMarker::create(data_dir.snapshot_dir(), is_empty)));
         let worker_count = Sizes::new(&config).workers;
         let proxy_support =
             settings::proxy_support(identity, peers.as_ref().map(|(peers, _)| peers.secrets()));
@@ -379,6 +385,7 @@ impl Server {
             serving: Mutex::new(None),
             audit: None,
             backups: Vec::new(),
+            running_marker,
             data: data_dir,
         };
         let archive = (archive, archive_events);
@@ -518,7 +525,11 @@ impl Server {
         let (saving, stop_saving) = channel();
         let save = move || records.run(&stop_saving, || space.poll());
         self.records = Some((saving, side_task::spawn("records", save)?));
-        self.rest.push(spawn("log", move || log_writer.run())?);
+        let marker = self.running_marker.clone();
+        self.rest.push(spawn("log", move || {
+            let is_log_written = log_writer.run();
+            marker.inspect(|marker| marker.close(is_log_written));
+        })?);
         self.rest.push(spawn("snapshot", move || snapshot_writer.run(snapshot_jobs))?);
         self.rest.push(spawn("segments", move || {
             spares.run(|news| match news {
@@ -569,6 +580,7 @@ impl Server {
         let is_serving = wait_until_applied(&serving, &metrics, give_up);
         if is_serving {
             metrics.serving();
+            self.running_marker.as_ref().inspect(|marker| marker.set_caught_up());
             // The data was temporarily unavailable, but the ensemble still accepts it, so clear the record of its loss.
             let data_dir = self.data.snapshot_dir().parent();
             if let Some(Err(error)) = data_dir.map(lost_data::clear) {

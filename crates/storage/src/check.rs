@@ -23,6 +23,9 @@ pub struct Report {
     pub log: Option<LogReport>,
     /// The snapshot files, newest first.
     pub snapshots: Vec<SnapshotReport>,
+    /// Whether a server holds the lock.
+    #[serde(skip)]
+    pub is_in_use: bool,
     /// Problems that would prevent a server from starting.
     pub problems: Vec<String>,
     /// Findings that do not prevent a server from starting.
@@ -90,6 +93,7 @@ pub fn check(disk: &dyn Disk, data_dir: &Path, data_log_dir: &Path) -> Report {
         identity: None,
         log: None,
         snapshots: Vec::new(),
+        is_in_use: false,
         problems: Vec::new(),
         warnings: Vec::new(),
     };
@@ -104,9 +108,12 @@ impl Report {
     fn check_lock(&mut self, disk: &dyn Disk) {
         match in_use_by(disk, &self.snapshot_dir, &self.log_dir) {
             Ok(None) => {}
-            Ok(Some(holder)) => self.warnings.push(format!(
-                "a server ({holder}) is running on this data, which may have changed during the check"
-            )),
+            Ok(Some(holder)) => {
+                self.is_in_use = true;
+                self.warnings.push(format!(
+                    "a server ({holder}) is running on this data, which may have changed during the check"
+                ));
+            }
             Err(e) => self.warnings.push(e.to_string()),
         }
     }

@@ -8,6 +8,7 @@ use ostler_types::Zxid;
 use ostler_zkfiles::FileError;
 
 use super::{KeeperError, NewDataError, RecoverError};
+use crate::completeness::Completeness;
 
 /// A failed import or export. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -117,6 +118,15 @@ pub enum MigrationError {
     /// The data directory to be exported cannot be used.
     #[error(transparent)]
     Recover(#[from] RecoverError),
+    /// The data directory to be exported may lack acknowledged writes.
+    #[error(
+        "{} was not exported, because {}. Remedy: {}; or export it in any case with --accept-loss",
+        .0.display(), .1, .1.remedy()
+    )]
+    Incomplete(PathBuf, Completeness),
+    /// An argument of `--compare` cannot be used.
+    #[error("cannot compare with {}: {}", .0.display(), .1)]
+    Compare(PathBuf, String),
     /// The new directory cannot be made.
     #[error(transparent)]
     NewData(#[from] NewDataError),

@@ -17,6 +17,6 @@ pub use restore::{
     RestoreError, RestoreOptions, RestoreReport, restore_past, restore_snapshot, verify_snapshot,
 };
 pub use zookeeper::{
-    ExportReport, ImportOptions, ImportReport, KeeperError, MigrationError, Origin, SeenZnode, Tell,
-    export_zookeeper, import_seen, import_zookeeper,
+    ExportOptions, ExportReport, ImportOptions, ImportReport, KeeperError, MigrationError, Origin, SeenZnode,
+    Tell, export_zookeeper, import_seen, import_zookeeper,
 };

@@ -23,6 +23,8 @@ use ostler_types::{NodeId, ServerId};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 
+use super::check::status_of_stopped;
+use crate::completeness::{Completeness, DirStatus, LogEnd};
 pub use crate::error::RecoverError;
 use crate::lost_data;
 use crate::recovery::{self, RecoveryError};
@@ -48,6 +50,9 @@ pub struct RecoverReport {
     pub members: Vec<i64>,
     /// The last entry of the log.
     pub index: u64,
+    /// The term of that entry.
+    pub term: u64,
+    pub completeness: Completeness,
     /// The last transaction, in hex.
     pub zxid: String,
     /// Time of the last transaction by the leader's clock, in Unix milliseconds.
@@ -77,6 +82,7 @@ pub struct Survivor {
     config: DataConfig,
     state: SharedState,
     old: Identity,
+    log_end: LogEnd,
     /// Locks the old data until the new data replaces it.
     locked: DataDir,
 }
@@ -174,11 +180,16 @@ impl Survivor {
         let snapshot = state.applied_index().0;
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         ostler_engine::replay(&state, &log)?;
-        let report = {
+        let status = match damage {
+            Some(_) => DirStatus::Lost,
+            None => status_of_stopped(&config.data_dir).map_err(RecoveryError::from)?,
+        };
+        let (report, log_end) = {
             let state = state.read();
             let membership = state.membership();
             let index = state.applied_index().0;
-            RecoverReport {
+            let log_end = LogEnd::new(identity, (state.applied_term().0, index), status);
+            let report = RecoverReport {
                 data_dir: config.data_dir.clone(),
                 cluster_id: format!("{:016x}", identity.cluster_id),
                 server: membership
@@ -186,19 +197,27 @@ impl Survivor {
                     .map(|slot| membership.id_of(slot).get()),
                 members: membership.by_id(&membership.members).into_keys().map(ServerId::get).collect(),
                 index,
+                term: log_end.term,
+                completeness: log_end.among(&membership.voters, &[]),
                 zxid: state.last_zxid().to_string(),
                 time_ms: state.time_ms(),
                 undecided_entries: index.saturating_sub(commit.max(snapshot)),
                 damage,
                 znodes: state.node_count() - 1,
                 sessions: state.sessions().len(),
-            }
+            };
+            (report, log_end)
         };
-        Ok(Survivor { report, config, state, old: identity, locked })
+        Ok(Survivor { report, config, state, old: identity, log_end, locked })
     }
 
     pub fn report(&self) -> &RecoverReport {
         &self.report
+    }
+
+    /// Assesses the data by the logs of other stopped servers of its cluster.
+    pub(crate) fn completeness(&self, others: &[(PathBuf, LogEnd)]) -> Completeness {
+        self.log_end.among(&self.state.read().membership().voters, others)
     }
 
     /// Describes the risk if the lock cannot show that the server is stopped.
@@ -403,8 +422,8 @@ impl fmt::Display for RecoverReport {
         let ago = ostler_platform::clock::wall_ms().saturating_sub(self.time_ms) / 1000;
         writeln!(
             f,
-            "  last entry {}, zxid {}, made {ago} seconds ago; {} znodes, {} sessions",
-            self.index, self.zxid, self.znodes, self.sessions
+            "  last entry {} of term {}, zxid {}, made {ago} seconds ago; {} znodes, {} sessions",
+            self.index, self.term, self.zxid, self.znodes, self.sessions
         )?;
         writeln!(
             f,
@@ -413,6 +432,13 @@ impl fmt::Display for RecoverReport {
         )?;
         if let Some(damage) = &self.damage {
             writeln!(f, "  CORRUPT: {damage}. All later entries on this server are lost too")?;
+        }
+        writeln!(f, "  {}", self.completeness)?;
+        if self.completeness != Completeness::Proven && self.members.len() > 1 {
+            writeln!(
+                f,
+                "  recover the server whose last entry has the highest term and, within it, the highest number"
+            )?;
         }
         writeln!(
             f,

@@ -16,6 +16,7 @@ use ostler_tree::{Command, EndCause, EndCondition, Outcome, State};
 use ostler_types::{SessionId, Slot, Zxid};
 use serde::Serialize;
 
+use crate::completeness::OF_A_BACKUP;
 use crate::offline::new_data::{NewData, NewDataError};
 use crate::offline::point_in_time::{Past, PastError, PastOptions, PastReport, read_past};
 use crate::offline::zookeeper::Tell;
@@ -261,7 +262,8 @@ impl fmt::Display for RestoreReport {
         }
         write!(
             f,
-            "Start a server with this dataDir. To form an ensemble, start the other servers with empty data \
+            "{OF_A_BACKUP}.\n\
+             Start a server with this dataDir. To form an ensemble, start the other servers with empty data \
              directories and add each with `ostler reconfig --add`."
         )
     }

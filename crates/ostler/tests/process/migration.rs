@@ -184,6 +184,54 @@ fn an_export_to_zookeeper_requires_a_stopped_server() {
 }
 
 #[test]
+fn an_export_from_a_member_is_proven_by_a_majority_or_says_that_it_is_not() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
+    let [one, two, three] = [1, 2, 3].map(|id| ensemble.server_dir(id).join("data"));
+    let out = tempfile::tempdir().unwrap();
+    let export = |from: &Path, more: &[&str]| {
+        let into = tempfile::tempdir().unwrap();
+        migrate("export-zookeeper", from, into.path(), &[more, &["--json"]].concat())
+    };
+    let refusal = |output: Output| {
+        assert_eq!(output.status.code(), Some(3), "{}", text(&output.stdout));
+        text(&output.stderr).to_string()
+    };
+    let save_check = |data: &Path, name: &str| {
+        let file = out.path().join(name);
+        std::fs::write(&file, run(&["check", data.to_str().unwrap(), "--json"]).stdout).unwrap();
+        file.to_str().unwrap().to_owned()
+    };
+
+    // Server 1 misses a write.
+    ensemble.wait_for_log(1, "serving address=");
+    ensemble.stop(1);
+    ensemble.leader(&[2, 3]);
+    block_on(async {
+        let client = ensemble.client(2).await;
+        client.create("/late", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+    });
+    let running = save_check(&two, "running");
+    [2, 3].into_iter().for_each(|id| ensemble.kill(id));
+    let [first, second] = [(&one, "first"), (&two, "second")].map(|(data, name)| save_check(data, name));
+
+    let stopped = export(&one, &[]);
+    assert_eq!(json(&stopped)["completeness"], "unproven");
+    assert!(text(&stopped.stderr).contains("--compare"), "{}", text(&stopped.stderr));
+    assert!(refusal(export(&one, &["--compare", &second])).contains("second has a newer log"));
+    assert!(refusal(export(&one, &["--compare", &first])).contains("only 1 of its 3 voters"));
+    assert!(refusal(export(&one, &["--compare", &running])).contains("still running"));
+
+    assert!(refusal(export(&two, &[])).contains("crashed"));
+    assert_eq!(json(&export(&two, &["--accept-loss"]))["completeness"], "doubtful");
+    for (data, other) in [(&two, first.as_str()), (&three, one.to_str().unwrap())] {
+        let proven = json(&export(data, &["--compare", other]));
+        assert_eq!(proven["completeness"], "proven");
+        assert_eq!(proven["znodes"].as_u64(), json(&stopped)["znodes"].as_u64().map(|znodes| znodes + 1));
+    }
+}
+
+#[test]
 fn sequence_numbers_and_sessions_of_keeper_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
     let keeper = Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden/keeper");

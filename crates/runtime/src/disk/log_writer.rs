@@ -231,8 +231,8 @@ impl LogWriter {
         (LogWriter(shared.clone()), LogWriterHandle(shared))
     }
 
-    /// Runs until the core has stopped, and then makes at most one more write.
-    pub fn run(self) {
+    /// Runs until the core has stopped, and then makes at most one more write. Returns whether all rounds are durable.
+    pub fn run(self) -> bool {
         let shared = &*self.0;
         // There is only one log thread.
         let _ = shared.thread.set(std::thread::current());
@@ -278,12 +278,14 @@ impl LogWriter {
                 break;
             }
         }
-        if let Err(error) = shared.writer.lock().log.sync() {
+        let mut writer = shared.writer.lock();
+        if let Err(error) = writer.log.sync() {
             ostler_platform::process::fatal(
                 ostler_platform::process::EXIT_DATA,
                 format_args!("the last fsync failed: {error}"),
             );
         }
+        writer.rounds.is_drained() && !shared.has_work()
     }
 }
 
@@ -524,7 +526,7 @@ mod tests {
         wait_for_gate(&resources, false);
         handle.abandon_if_full();
         assert!(matches!(core.recv(), Ok(CoreEvent::LogAbandoned)));
-        thread.join().unwrap();
+        assert!(!thread.join().unwrap());
     }
 
     #[test]
@@ -652,7 +654,7 @@ mod tests {
         let Fixture { disk, writer, handle, core, .. } = fixture();
         handle.push(round(1, 10, false));
         drop(handle);
-        writer.run();
+        assert!(writer.run());
         assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
         assert!(!disk.has_unsynced(|path| path.extension().is_some_and(|found| found == "wal")));
     }
@@ -662,7 +664,7 @@ mod tests {
         let Fixture { writer, handle, core, .. } = fixture();
         (1..=3).for_each(|number| handle.push(round(number, 8 << 20, true)));
         drop(handle);
-        writer.run();
+        assert!(!writer.run());
         assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
         assert!(core.try_recv().is_err());
     }

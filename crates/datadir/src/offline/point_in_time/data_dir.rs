@@ -117,7 +117,10 @@ impl LocalFiles {
             Some(info) => restore(SnapshotReader::open(&RealDisk, &info.path)?, &snapshot, progress)?,
             None => State::new(),
         };
-        let state = replay_to(state, self.entries(start.index() + 1), zxid)?;
+        let state = replay_to(state, self.entries(start.index() + 1), zxid).map_err(|error| match error {
+            PastError::NoTransaction { zxid, nearest } => PastError::NotOnServer { zxid, nearest },
+            error => error,
+        })?;
         let state = Arc::into_inner(state).expect("the state has no other owner").into_inner();
         let index = state.applied_index().0;
         let mut times =

@@ -11,6 +11,7 @@ use ostler_types::Zxid;
 
 use super::choose::Range;
 use super::times::Utc;
+use crate::completeness::Completeness;
 use crate::offline::restore::remedy;
 
 /// Failure to read the state at a point in time. Nothing was changed.
@@ -48,6 +49,11 @@ pub enum PastError {
          --from-log-dir; otherwise the log has been purged, and only a backup or an older snapshot file can help"
     )]
     Purged(Zxid),
+    #[error(
+        "the server's files have no committed state after transaction {zxid}{}. Try another server; {}",
+        Nearest(*.nearest), Completeness::Unproven
+    )]
+    NotOnServer { zxid: Zxid, nearest: Option<Zxid> },
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(transparent)]

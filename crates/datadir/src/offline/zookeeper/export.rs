@@ -11,12 +11,26 @@ use ostler_zkfiles::{SnapshotWriter, TreeDigest};
 use serde::Serialize;
 
 use super::{PROGRESS_INTERVAL, Tell, VERSION_2};
+use crate::completeness::{Completeness, LogEnd};
 use crate::error::MigrationError;
+use crate::offline::check::read_log_end;
 use crate::offline::new_data::{NewDataError, io_error, remove, sync};
 use crate::offline::recover;
 
 /// Temporary name of the output directory until the export is complete.
 const WORK: &str = "version-2.exporting";
+
+#[derive(Clone, Debug)]
+pub struct ExportOptions {
+    pub data_dir: PathBuf,
+    pub data_log_dir: PathBuf,
+    /// ZooKeeper's new dataDir.
+    pub into: PathBuf,
+    /// Data directories of other members, or their reports from `ostler check --json`.
+    pub compare: Vec<PathBuf>,
+    /// Whether to export a directory that [is doubtful](Completeness::is_doubtful).
+    pub accept_loss: bool,
+}
 
 /// The result of an export. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
@@ -33,24 +47,45 @@ pub struct ExportReport {
     pub resumable_sessions: usize,
     /// ZooKeeper's digest of the tree, in hex.
     pub tree_digest: String,
+    pub completeness: Completeness,
+    /// For standard error.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 /// Writes the state of a stopped server, up to its last log entry, as a ZooKeeper dataDir.
 ///
 /// # Errors
-/// The data directory is unusable, or the new directory cannot be written.
-pub fn export_zookeeper(
-    data_dir: &Path,
-    data_log_dir: &Path,
-    into: &Path,
-    progress: Tell<'_>,
-) -> Result<ExportReport, MigrationError> {
+/// The data directory is unusable or may lack acknowledged writes, or the new directory cannot be written.
+pub fn export_zookeeper(options: &ExportOptions, progress: Tell<'_>) -> Result<ExportReport, MigrationError> {
+    let ExportOptions { data_dir, data_log_dir, into, compare, accept_loss } = options;
     let last_name = into.join(VERSION_2);
     if last_name.exists() {
         return Err(NewDataError::Exists(last_name).into());
     }
+    // Before the lock is taken, because the exported directory may be among them.
+    let mut others: Vec<(PathBuf, LogEnd)> = Vec::new();
+    for path in compare {
+        progress(format_args!("reading {}", path.display()));
+        let end = read_log_end(path).map_err(|cause| MigrationError::Compare(path.clone(), cause))?;
+        others.push((path.clone(), end));
+    }
     progress(format_args!("reading {}", data_dir.display()));
     let source = recover::examine(data_dir, data_log_dir)?;
+    if let Some((path, other)) =
+        others.iter().find(|(_, other)| other.cluster_id != source.report().cluster_id)
+    {
+        let cause = format!("it belongs to another cluster, {}; omit it", other.cluster_id);
+        return Err(MigrationError::Compare(path.clone(), cause));
+    }
+    let completeness = source.completeness(&others);
+    if completeness.is_doubtful() && !accept_loss {
+        return Err(MigrationError::Incomplete(data_dir.clone(), completeness));
+    }
+    let mut warnings = Vec::from_iter(source.lock_warning().map(str::to_owned));
+    if completeness != Completeness::Proven {
+        warnings.push(format!("{completeness}. To be certain, {}", completeness.remedy()));
+    }
     let state = source.state().read();
 
     let work = into.join(WORK);
@@ -71,6 +106,8 @@ pub fn export_zookeeper(
         sessions: state.sessions().len(),
         resumable_sessions: state.sessions().filter(|&(id, row)| is_resumable(id, row)).count(),
         tree_digest: format!("{:016x}", state.tree_digest()),
+        completeness,
+        warnings,
     })
 }
 
@@ -115,10 +152,21 @@ impl ExportReport {
 
 impl fmt::Display for ExportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ExportReport { snapshot, zxid, znodes, ephemerals, sessions, resumable_sessions, tree_digest } =
-            self;
+        let ExportReport {
+            snapshot,
+            zxid,
+            znodes,
+            ephemerals,
+            sessions,
+            resumable_sessions,
+            tree_digest,
+            ..
+        } = self;
         writeln!(f, "{}: up to zxid {zxid}, tree digest {tree_digest}", snapshot.display())?;
         writeln!(f, "  {znodes} znodes ({ephemerals} ephemeral), {sessions} sessions")?;
+        if self.completeness == Completeness::Proven {
+            writeln!(f, "  {}", self.completeness)?;
+        }
         if resumable_sessions < sessions {
             writeln!(
                 f,

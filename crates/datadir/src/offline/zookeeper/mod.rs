@@ -16,7 +16,7 @@ use std::fmt;
 
 pub use crate::error::{KeeperError, MigrationError};
 pub use client_export::SeenZnode;
-pub use export::{ExportReport, export_zookeeper, write_snapshot};
+pub use export::{ExportOptions, ExportReport, export_zookeeper, write_snapshot};
 pub use fence::{FENCE, write_fence};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
 pub(crate) use import::{ImportedState, read_in_place};

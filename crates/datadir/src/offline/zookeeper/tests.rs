@@ -242,6 +242,18 @@ fn import(from: &Path, into: &Path) -> Result<ImportReport, MigrationError> {
     import_zookeeper(&options, &mut quiet)
 }
 
+fn export(from: &Path, into: &Path) -> ExportReport {
+    let (data_dir, into) = (from.to_owned(), into.to_owned());
+    let options = ExportOptions {
+        data_log_dir: data_dir.clone(),
+        data_dir,
+        into,
+        compare: Vec::new(),
+        accept_loss: false,
+    };
+    export_zookeeper(&options, &mut quiet).unwrap()
+}
+
 #[test]
 fn in_and_out_and_in_again_is_the_same() {
     let root = tempfile::tempdir().unwrap();
@@ -249,7 +261,8 @@ fn in_and_out_and_in_again_is_the_same() {
     let report = import(&golden("killed"), &dir("first")).unwrap();
     assert_eq!(report.tree_digest_matches, Some(true));
     assert!(crate::offline::check(&dir("first"), &dir("first")).good);
-    let exported = export_zookeeper(&dir("first"), &dir("first"), &dir("out"), &mut quiet).unwrap();
+    let exported = export(&dir("first"), &dir("out"));
+    assert_eq!(exported.completeness, crate::completeness::Completeness::Proven);
     let mode = std::os::unix::fs::MetadataExt::mode(&exported.snapshot.metadata().unwrap());
     assert_eq!(mode & 0o007, 0, "other users cannot read it");
     assert_eq!((&exported.zxid, &exported.tree_digest), (&report.zxid, &report.tree_digest));
@@ -314,7 +327,7 @@ fn an_export_holds_nothing_of_an_interrupted_one() {
     import(&golden("stopped"), &dir("data")).unwrap();
     fs::create_dir_all(dir("out").join("version-2.exporting")).unwrap();
     fs::write(dir("out").join("version-2.exporting/snapshot.ffff"), b"of another server").unwrap();
-    let report = export_zookeeper(&dir("data"), &dir("data"), &dir("out"), &mut quiet).unwrap();
+    let report = export(&dir("data"), &dir("out"));
     let files = fs::read_dir(dir("out").join(VERSION_2)).unwrap().map(|file| file.unwrap().path());
     assert_eq!(files.collect::<Vec<_>>(), [report.snapshot]);
 }

@@ -361,8 +361,13 @@ class Volumes(Starts):
         self.files("data/zookeeper/version-2/snapshot.0")
         self.not_served(f"ZOO_DATA_DIR={self.directory}/data/zookeeper ")
 
-    def test_a_snapshot_needs_its_log(self):
+    def test_fenced_files_are_left_to_the_server(self) -> None:
         self.files("data/version-2/snapshot.0", "data/version-2/log.7fffffffffffffff")
+        lines, _ = self.served()
+        self.assertIn("options: --take-over-zookeeper", lines)
+
+    def test_a_snapshot_needs_its_log(self):
+        self.files("data/version-2/snapshot.0")
         self.not_served("/datalog")
         log = self.mount("log", UNNAMED)
         self.files("log/version-2/log.1")

@@ -12,6 +12,7 @@ use ostler_storage::{DataDir, FileLock, Identity};
 use ostler_tree::{HistoryLimits, State};
 use ostler_types::ServerId;
 
+use crate::offline::zookeeper::FENCE;
 use crate::offline::{NewDataError, new_data};
 use crate::recovery::{self, Recovered, RecoveryError};
 use crate::take_over::{self, Volume, ZooKeeperData};
@@ -107,7 +108,11 @@ impl StartupHooks for Member<'_> {
                 PriorData::Unreadable(error.to_string().replace('\n', " "))
             }
             ZooKeeperData::TakenBefore(_) => {
-                let why = "the data written since the take-over from ZooKeeper is missing";
+                let why = &format!(
+                    "the data written since the take-over from ZooKeeper is missing, and no backup of `version-2` has \
+                     it. If no server has it, run `ostler snapshot restore`; or, to start from ZooKeeper's old data \
+                     again, remove `ostler*` and version-2/{FENCE} on all servers"
+                );
                 PriorData::Lost(lost_data::mark(&self.config.data_dir, false, why)?.why)
             }
         })

@@ -4,12 +4,13 @@
 //!
 //! A marker file lists their names. It ensures that the data is imported only once: otherwise a server that later loses
 //! its data would revert to the time of the take-over. Files missing from the list show that ZooKeeper has run since.
+//! It also has their times, which show that a backup of them was restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use ostler_config::DataConfig;
 use ostler_node::ZooKeeperPosition;
@@ -25,14 +26,16 @@ use crate::recovery::{self, PROGRESS_MS, RecoveryError};
 
 /// Name of the marker file in dataDir.
 const MARKER_FILE: &str = "ostler.took-over";
+/// Begins the lines of the marker file that have the times of a file. Earlier releases take them for names.
+const TIMES: &str = "times ";
 
 /// The result of searching for ZooKeeper's data.
 pub enum ZooKeeperData {
     None,
     Volume(Box<Volume>),
     Unreadable(Box<MigrationError>),
-    /// The data was already taken over, as this marker file or fence shows.
-    TakenBefore(PathBuf),
+    /// The data was already taken over, as the marker file or the fences show.
+    TakenBefore(Vec<PathBuf>),
 }
 
 /// The data read from a ZooKeeper server's volume.
@@ -58,7 +61,7 @@ pub fn open_standalone(config: &DataConfig, waits_for: &StartupStatus) -> Result
         ZooKeeperData::None => return Ok(data_dir),
         ZooKeeperData::Volume(volume) => volume,
         ZooKeeperData::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
-        ZooKeeperData::TakenBefore(note) => return Err(RecoveryError::TakenOverAndLost(note)),
+        ZooKeeperData::TakenBefore(signs) => return Err(RecoveryError::TakenOverAndLost(signs)),
     };
     volume.bootstrap(BTreeMap::new(), |state| {
         recovery::bootstrap_standalone(&data_dir, unborn, state, config)
@@ -72,7 +75,7 @@ pub fn is_pending(config: &DataConfig) -> bool {
     config.take_over_zookeeper
         && files(config).is_ok_and(|files| !files.is_empty())
         && !config.data_dir.join(MARKER_FILE).exists()
-        && !recovery::directories(config).0.join("identity").exists()
+        && !identity_file(config).exists()
 }
 
 /// Whether this server's data replaces ZooKeeper's in the same directories.
@@ -82,17 +85,22 @@ pub(crate) fn has_taken_over(config: &DataConfig) -> bool {
 
 /// Reads the files of ZooKeeper, if there are any and they are to be taken over.
 pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeeperData, RecoveryError> {
-    if !config.take_over_zookeeper || files(config)?.is_empty() {
+    if !config.take_over_zookeeper {
         return Ok(ZooKeeperData::None);
     }
-    let note = config.data_dir.join(MARKER_FILE);
-    if note.try_exists().map_err(io_error("access", &note))? {
-        return Ok(ZooKeeperData::TakenBefore(note));
+    // A fence outlives the marker file if dataDir is lost, or if only `version-2` is restored from a backup.
+    let mut signs: Vec<PathBuf> = directories(config).map(|dir| dir.join(FENCE)).into();
+    signs.retain(|fence| fence.exists());
+    signs.dedup();
+    if signs.is_empty() && files(config)?.is_empty() {
+        return Ok(ZooKeeperData::None);
     }
-    // The marker file is lost with dataDir. The log alone may still be a complete, outdated history.
-    let fence = log_dir(config).join(VERSION_2).join(FENCE);
-    if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
-        return Ok(ZooKeeperData::TakenBefore(fence));
+    let marker = config.data_dir.join(MARKER_FILE);
+    if marker.try_exists().map_err(io_error("access", &marker))? {
+        signs.push(marker);
+    }
+    if !signs.is_empty() {
+        return Ok(ZooKeeperData::TakenBefore(signs));
     }
     let mut logged_at = Instant::now();
     let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
@@ -156,7 +164,7 @@ pub fn fence_and_record(config: &DataConfig) -> Result<(), RecoveryError> {
     Ok(write_marker(config, files)?)
 }
 
-/// Checks that ZooKeeper has not written since the take-over, and renews the fence.
+/// Checks that ZooKeeper has not written since the take-over and that its files were not restored, and renews the fence.
 pub(crate) fn check_unchanged(config: &DataConfig) -> Result<(), RecoveryError> {
     if !config.take_over_zookeeper {
         return Ok(());
@@ -181,8 +189,14 @@ pub(crate) fn check_unchanged(config: &DataConfig) -> Result<(), RecoveryError> 
     if files.is_empty() {
         return Ok(());
     }
+    // Copying the whole volume changes the times of the server's own files too.
+    let is_same_volume = times(&identity_file(config)).is_some_and(|line| known.contains(&line));
+    let is_replaced = |path: &PathBuf| times(path).is_some_and(|line| !known.contains(&line));
+    if is_same_volume && let Some(file) = in_data_dir(config, &files).find(is_replaced) {
+        return Err(RecoveryError::ZooKeeperDataRestored(file));
+    }
     // 0.2.0 wrote no fence, and an operator may have removed it. A server that has served before starts even if this fails.
-    let noted = if known.contains(FENCE) { Ok(()) } else { write_marker(config, known) };
+    let noted = if is_same_volume && known.contains(FENCE) { Ok(()) } else { write_marker(config, known) };
     if let Err(error) = noted.map_err(RecoveryError::NoFence).and_then(|()| fence(config)) {
         tracing::warn!("{error}");
     }
@@ -196,7 +210,7 @@ fn newer_than_own_data(config: &DataConfig) -> Result<Option<PathBuf>, DiskError
         let metadata = fs::metadata(path).ok()?;
         metadata.created().ok().max(metadata.modified().ok())
     };
-    let Some(own) = time(&recovery::directories(config).0.join("identity")) else { return Ok(None) };
+    let Some(own) = time(&identity_file(config)) else { return Ok(None) };
     let (names, directories) = (files(config)?, directories(config));
     let mut paths = directories.iter().flat_map(|dir| names.iter().map(|name| dir.join(name)));
     Ok(paths.find(|path| time(path) > Some(own)))
@@ -215,6 +229,11 @@ fn fence(config: &DataConfig) -> Result<(), RecoveryError> {
 }
 
 fn write_marker(config: &DataConfig, mut names: BTreeSet<String>) -> Result<(), DiskError> {
+    names.retain(|line| !line.starts_with(TIMES));
+    let timed =
+        in_data_dir(config, &names).filter(|path| !path.ends_with(FENCE)).chain([identity_file(config)]);
+    let timed: Vec<String> = timed.filter_map(|path| times(&path)).collect();
+    names.extend(timed);
     // Otherwise 0.2.0 would take the fence for a log that ZooKeeper has written since.
     names.insert(FENCE.to_owned());
     let (path, temporary) = (config.data_dir.join(MARKER_FILE), config.data_dir.join("ostler.took-over.tmp"));
@@ -244,6 +263,27 @@ fn files(config: &DataConfig) -> Result<BTreeSet<String>, DiskError> {
         }
     }
     Ok(names)
+}
+
+/// The line of the marker file for an existing file. A restore changes at least one of the times, but `chown` does not.
+fn times(path: &Path) -> Option<String> {
+    let metadata = fs::metadata(path).ok()?;
+    let [created, modified] = [metadata.created(), metadata.modified()].map(|time| {
+        time.ok()
+            .and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok())
+            .unwrap_or_default()
+            .as_nanos()
+    });
+    Some(format!("{TIMES}{} {created} {modified}", path.file_name()?.display()))
+}
+
+/// The paths that these files would have on the volume of dataDir. A log on another volume may be moved by itself.
+fn in_data_dir(config: &DataConfig, names: &BTreeSet<String>) -> impl Iterator<Item = PathBuf> {
+    names.iter().map(|name| config.data_dir.join(VERSION_2).join(name))
+}
+
+fn identity_file(config: &DataConfig) -> PathBuf {
+    recovery::directories(config).0.join("identity")
 }
 
 fn log_dir(config: &DataConfig) -> &Path {
@@ -302,13 +342,48 @@ pub(crate) mod tests {
         assert!(zxid > Zxid::ZERO);
         assert_eq!(start(&config).unwrap(), zxid, "now there is data");
         fs::remove_dir_all(root.path().join(SUBDIRECTORY)).unwrap();
-        let lost = start(&config).unwrap_err();
+        let Err(RecoveryError::TakenOverAndLost(signs)) = start(&config) else { panic!("it has started") };
+        assert_eq!(signs, [root.path().join(VERSION_2).join(FENCE), root.path().join(MARKER_FILE)]);
+        signs.iter().for_each(|file| fs::remove_file(file).unwrap());
+        assert_eq!(start(&config).unwrap(), zxid, "as the message says");
+    }
+
+    /// Replaces a file by a copy. Its times differ however coarse the clock is.
+    fn restore(file: &Path) {
+        let (bytes, modified) = (fs::read(file).unwrap(), file.metadata().unwrap().modified().unwrap());
+        fs::remove_file(file).unwrap();
+        fs::write(file, bytes).unwrap();
+        File::open(file).unwrap().set_modified(modified - std::time::Duration::from_secs(10)).unwrap();
+    }
+
+    #[test]
+    fn a_backup_of_the_fenced_files_is_not_taken_over_on_an_empty_host() {
+        let (root, config) = volume("stopped");
+        write_fence(&root.path().join(VERSION_2)).unwrap();
+        let refused = start(&config).unwrap_err().to_string();
+        assert!(refused.contains(FENCE) && refused.contains("backup of `version-2`"), "{refused}");
+        // A job that saves only the newest log saves the fence.
+        for name in files(&config).unwrap() {
+            fs::remove_file(root.path().join(VERSION_2).join(name)).unwrap();
+        }
+        assert!(matches!(start(&config), Err(RecoveryError::TakenOverAndLost(_))));
+    }
+
+    #[test]
+    fn a_restore_in_place_is_refused_but_a_copy_of_the_volume_is_not() {
+        let (root, config) = volume("stopped");
+        let zxid = start(&config).unwrap();
+        let snapshot = root.path().join("version-2/snapshot.25");
+        for file in [&identity_file(&config), &snapshot] {
+            restore(file);
+        }
+        assert_eq!(start(&config).unwrap(), zxid);
+        restore(&snapshot);
         assert!(
-            matches!(&lost, RecoveryError::TakenOverAndLost(note) if note.ends_with(MARKER_FILE)),
-            "{lost}"
+            matches!(start(&config), Err(RecoveryError::ZooKeeperDataRestored(file)) if file == snapshot)
         );
-        fs::remove_file(root.path().join(MARKER_FILE)).unwrap();
-        assert_eq!(start(&config).unwrap(), zxid, "somebody has said so");
+        fs::rename(root.path().join(VERSION_2), root.path().join("aside")).unwrap();
+        assert_eq!(start(&config).unwrap(), zxid);
     }
 
     #[test]
@@ -427,7 +502,10 @@ pub(crate) mod tests {
         start(&config).unwrap();
         let new = root.path().join("new");
         let lost = start(&DataConfig { data_dir: new.clone(), data_log_dir: new, ..config }).unwrap_err();
-        assert!(matches!(&lost, RecoveryError::TakenOverAndLost(file) if file.ends_with(FENCE)), "{lost}");
+        assert!(
+            matches!(&lost, RecoveryError::TakenOverAndLost(signs) if signs[0].ends_with(FENCE)),
+            "{lost}"
+        );
     }
 
     #[test]

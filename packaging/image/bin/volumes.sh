@@ -1,11 +1,13 @@
 # Sourced by zkServer.sh: a server starts with all the data in the container's volumes, or not at all.
 # The functions use `data` (dataDir), `log` (Ostler's log) and `old_log` (ZooKeeper's log), and report with `wrong`.
 
+fence=log.7fffffffffffffff
+
 has_snapshots() { exists "$1"/version-2/snapshot.*; }
 
 has_logs() {
     for candidate in "$1"/version-2/log.*; do
-        if [ -e "$candidate" ] && [ "${candidate##*/}" != log.7fffffffffffffff ]; then return 0; fi
+        if [ -e "$candidate" ] && [ "${candidate##*/}" != "$fence" ]; then return 0; fi
     done
     return 1
 }
@@ -103,7 +105,8 @@ check_volumes() {
 $(mounts | sort -u)
 END
         # Bitnami's image has no second volume. There the server reports a missing log, and a member can still join its ensemble.
-        if [ "${data#/bitnami/}" = "$data" ] && has_snapshots "$data" && ! has_logs "$data" &&
+        # It also reports fenced files, which are outdated even with their log.
+        if [ "${data#/bitnami/}" = "$data" ] && has_snapshots "$data" && ! has_logs "$data" && [ ! -e "$data/version-2/$fence" ] &&
             { same_directory "$data" "$old_log" || [ ! -d "$old_log/version-2" ]; }; then
             wrong "$data has snapshots of ZooKeeper without the transaction log, so the latest writes would be missing." \
                 "ZooKeeper's image keeps the log in the volume /datalog, which is unnamed unless you have mounted one:" \

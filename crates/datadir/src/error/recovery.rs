@@ -63,12 +63,23 @@ pub enum RecoveryError {
          and dataLogDir; to keep Ostler's, move `version-2` away", .0.display()
     )]
     ZooKeeperDataAppeared(PathBuf),
-    /// A standalone server has lost its writes since it took over ZooKeeper's data.
+    /// ZooKeeper's files were replaced after the take-over, and the server would ignore them.
     #[error(
-        "the data written since the take-over from ZooKeeper is missing. Remedy: put {SUBDIRECTORY} back in \
-         place, or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
+        "{} was replaced after the take-over, as by a restore of `version-2`. This server does not read those files \
+         any more, and they lack every write since the take-over. Remedy: to keep the current data, move `version-2` \
+         away; to restore a backup of Ostler, see `ostler snapshot restore --help`; to return to ZooKeeper's old data, \
+         stop all servers and move everything named `ostler*` and version-2/log.7fffffffffffffff out of their \
+         dataDir and dataLogDir", .0.display()
     )]
-    TakenOverAndLost(PathBuf),
+    ZooKeeperDataRestored(PathBuf),
+    /// A standalone server has lost its writes since it took over ZooKeeper's data, as these files show.
+    #[error(
+        "the data written since the take-over from ZooKeeper is missing, and no backup of `version-2` has it. Remedy: \
+         put the directory `{SUBDIRECTORY}` back in place, or run `ostler snapshot restore`; or, to start from \
+         ZooKeeper's old data again, remove {}",
+        .0.iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(" and ")
+    )]
+    TakenOverAndLost(Vec<PathBuf>),
 }
 
 impl From<DataDirError> for RecoveryError {

@@ -19,7 +19,8 @@ pub const FENCE: &str = "log.7fffffffffffffff";
 const TEXT: &str = "Ostler has taken over this data, and the files in this directory are out of date. This file keeps \
     ZooKeeper from starting on them.\nTo keep the writes made since, use `ostler export-zookeeper`. To \
     give them up, stop \
-    Ostler and remove this file from dataDir and dataLogDir of every server.\n";
+    Ostler and remove this file from dataDir and dataLogDir of every server.\nA backup of this directory does not \
+    have those writes. Use `ostler snapshot save` or the setting ostler.backup.to.\n";
 
 /// Writes the fence durably into a `version-2` directory, unless it is there.
 pub fn write_fence(dir: &Path) -> Result<(), DiskError> {

@@ -164,6 +164,12 @@ pub fn import_zookeeper(options: &ImportOptions, progress: Tell<'_>) -> Result<I
              rehearsal, but lacks all later writes"
         ));
     }
+    if source.dirs().iter().any(|dir| dir.join(super::FENCE).exists()) {
+        replayed.notes.push(
+            "these files are fenced, because Ostler has taken them over before: they lack every write since then"
+                .to_owned(),
+        );
+    }
     fill(target, origin, replayed, options, progress)
 }
 

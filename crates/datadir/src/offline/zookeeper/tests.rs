@@ -321,6 +321,14 @@ fn a_server_that_runs_is_noticed_by_what_it_writes() {
 }
 
 #[test]
+fn an_import_of_fenced_files_says_that_they_are_outdated() {
+    let root = copy("stopped");
+    write_fence(&root.path().join(VERSION_2)).unwrap();
+    let notes = import(root.path(), &root.path().join("new")).unwrap().notes;
+    assert!(notes.iter().any(|note| note.contains("fenced")), "{notes:?}");
+}
+
+#[test]
 fn an_export_holds_nothing_of_an_interrupted_one() {
     let root = tempfile::tempdir().unwrap();
     let dir = |name: &str| root.path().join(name);

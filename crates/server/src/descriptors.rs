@@ -3,6 +3,7 @@
 use ostler_admin::http;
 use ostler_config::ServerConfig;
 use ostler_runtime::disk::snapshot_download;
+use ostler_runtime::limits::memory::Sizes;
 
 /// Standard streams, listeners, pollers and wakers of the permanent threads, and directory locks.
 const FIXED: usize = 32;
@@ -19,6 +20,15 @@ const SERVERS: usize = 9;
 /// A capacity below this many clients causes a warning at startup.
 const LOW_CAPACITY: usize = 1_000;
 
+/// How to allow more clients.
+pub const REMEDY: &str =
+    "raise the hard limit (ulimit -Hn, LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)";
+
+/// Returns the open file limit that a server needs for this many clients.
+pub fn needed(config: &ServerConfig, clients: usize) -> usize {
+    clients + reserve(config, Sizes::new(config).workers)
+}
+
 /// Returns the number of descriptors available to clients; `None` if there is no limit.
 pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize> {
     let limit = usize::try_from(ostler_platform::open_files::limit()?).unwrap_or(usize::MAX);
@@ -29,8 +39,7 @@ pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize
         tracing::warn!(
             limit,
             clients = capacity,
-            "the open file limit allows only a few client connections; raise the hard limit (ulimit -Hn, \
-             LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)"
+            "the open file limit allows only a few client connections; {REMEDY}"
         );
     }
     Some(capacity)

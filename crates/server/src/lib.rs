@@ -3,7 +3,8 @@
 //! [`Server::start`] runs a server inside any process. [`run`] is the `ostler` binary's use of it: it starts the server, logs its
 //! addresses, and stops it gracefully on a signal.
 
-mod descriptors;
+#[doc(hidden)]
+pub mod descriptors;
 mod run;
 mod server;
 mod super_user;

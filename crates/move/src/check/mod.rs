@@ -3,6 +3,7 @@
 mod compare;
 mod copy;
 mod host;
+mod open_files;
 mod rehearsal;
 mod rollback;
 mod sessions;
@@ -158,6 +159,8 @@ fn describe_zookeeper(context: &Context, goal: Option<Goal>, report: &mut HostRe
         if report.require(Severity::Problem, settings::check_has_log(context, settings.as_ref())).is_some() {
             copy::check(context, server, report);
         }
+        let sessions = report.tree.as_ref().map_or(0, |tree| tree.sessions);
+        report.findings.extend(open_files::check(&context.config, sessions, report.members.len()));
     }
 }
 

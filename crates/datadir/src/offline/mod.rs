@@ -3,6 +3,7 @@
 
 mod check;
 pub mod new_data;
+mod owner;
 pub mod point_in_time;
 pub mod recover;
 mod restore;

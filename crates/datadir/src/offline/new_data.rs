@@ -8,6 +8,7 @@ use ostler_config::{DataConfig, Overrides};
 use ostler_storage::{DiskError, FileLock, Identity, SUBDIRECTORY};
 use ostler_tree::State;
 
+use super::owner::Owner;
 pub use crate::error::NewDataError;
 use crate::{IMPORT_WORK_DIR as WORK, lost_data, recovery};
 
@@ -66,6 +67,7 @@ impl NewData {
             return Err(NewDataError::Differs { expected, found });
         }
         for dir in &self.dirs {
+            Owner::of(dir).inspect(|owner| owner.adopt(dir, Some(WORK)));
             let (made, name) = (dir.join(WORK).join(SUBDIRECTORY), dir.join(SUBDIRECTORY));
             fs::rename(&made, &name).map_err(io_error("rename to", &name))?;
             sync(dir)?;

@@ -24,6 +24,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 
 use super::check::status_of_stopped;
+use super::owner::Owner;
 use crate::completeness::{Completeness, DirStatus, LogEnd};
 pub use crate::error::RecoverError;
 use crate::lost_data;
@@ -117,8 +118,9 @@ pub fn finish_interrupted(data_dir: &Path, data_log_dir: &Path) -> Result<Option
 /// The directory is empty, corrupt, unreadable or in use.
 pub fn examine(data_dir: &Path, data_log_dir: &Path) -> Result<Survivor, RecoverError> {
     let config = config_of(data_dir, data_log_dir)?;
-    let read = read(&config)?;
-    Survivor::new(config, read)
+    let read = read(&config);
+    keep_owner(&config, None);
+    Survivor::new(config, read?)
 }
 
 /// Like [`examine`], but reads corrupt data up to the corruption. The caller must report the loss to the user.
@@ -129,12 +131,21 @@ pub fn examine_damaged(data_dir: &Path, data_log_dir: &Path) -> Result<Survivor,
     let config = config_of(data_dir, data_log_dir)?;
     let read = match read(&config) {
         Err(RecoverError::Recovery(error)) => match lost_data::fault(&error, &config) {
-            Some(damage) => read_salvaged(&config, damage)?.ok_or(error)?,
-            None => return Err(error.into()),
-        },
-        read => read?,
+            Some(damage) => read_salvaged(&config, damage).and_then(|read| read.ok_or(error)),
+            None => Err(error),
+        }
+        .map_err(RecoverError::from),
+        read => read,
     };
-    Survivor::new(config, read)
+    keep_owner(&config, None);
+    Survivor::new(config, read?)
+}
+
+/// Gives new files to the owner of the old data. Reading may create some too, such as the lock.
+fn keep_owner(config: &DataConfig, work: Option<&str>) {
+    for dir in [&config.data_dir, &config.data_log_dir] {
+        Owner::of(&dir.join(SUBDIRECTORY)).inspect(|owner| owner.adopt(dir, work));
+    }
 }
 
 /// The settings for a directory that holds data.
@@ -259,7 +270,9 @@ impl Survivor {
         }
         self.keep_secret()?;
         let mark = format!("{:016x}", identity.cluster_id);
-        swap.mark(&mark)?;
+        swap.label(&mark)?;
+        keep_owner(&self.config, Some(WORK));
+        write_durably(&swap.ready(), &mark)?;
         let done = swap.finish(&mark)?;
         drop(self.locked);
         Ok(done)
@@ -332,14 +345,14 @@ impl SwapDirs {
         Ok(())
     }
 
-    /// Durably marks the new data as complete.
-    fn mark(&self, mark: &str) -> Result<(), RecoverError> {
+    /// Durably labels the new data as that of this recovery.
+    fn label(&self, mark: &str) -> Result<(), RecoverError> {
         for dir in &self.dirs {
             write_durably(&dir.join(WORK).join(SUBDIRECTORY).join(RECOVERY_MARKER), mark)?;
             sync(&dir.join(WORK))?;
             sync(dir)?;
         }
-        write_durably(&self.ready(), mark)
+        Ok(())
     }
 
     /// Exchanges the new data with the old, and gives the old data its final name. Idempotent.
@@ -485,7 +498,8 @@ mod tests {
             }
         }
         let swap = SwapDirs { dirs: dirs.to_vec() };
-        swap.mark(NEW).unwrap();
+        swap.label(NEW).unwrap();
+        write_durably(&swap.ready(), NEW).unwrap();
         swap
     }
 

@@ -17,8 +17,10 @@ use crate::server::file;
 
 /// Interval between the operator's attempts to help.
 const REMEDY_INTERVAL: Duration = Duration::from_secs(2);
-/// Several JVMs start slowly on a busy machine.
-const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(180);
+/// On a busy machine, several JVMs take a minute to start, and so does a debug build on a restored log.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time after which an edit counts as stuck. Servers warn about their lines also while it proceeds.
+const EDIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds a cycle of remedies that do not work.
 const MAX_REMEDIES: u32 = 8;
 /// Words of the servers' messages.
@@ -51,11 +53,11 @@ impl Operator {
             }
         }
         let is_zookeeper = self.runs_release(Release::Zookeeper);
-        let timeout = if is_zookeeper { ZOOKEEPER_TIMEOUT } else { TIMEOUT };
         let (mut since, mut remedies) = (self.site.timeline.now(), 0);
-        let (mut deadline, mut next_remedy) = (Instant::now() + timeout, Instant::now() + REMEDY_INTERVAL);
+        let mut next_remedy = Instant::now() + REMEDY_INTERVAL;
         while let Some(obstacle) = self.obstacle(since)? {
-            if Instant::now() > deadline || remedies > MAX_REMEDIES {
+            let waited = Duration::from_nanos(self.site.timeline.now() - since);
+            if waited > SETTLE_TIMEOUT || remedies > MAX_REMEDIES {
                 let status = self.site.status(&members)?.stdout;
                 return Err(
                     Check::Recovery.broken(format!("all files list {members}, but {obstacle}\n{status}"))
@@ -63,9 +65,8 @@ impl Operator {
             }
             if Instant::now() > next_remedy && !is_zookeeper {
                 self.site.timeline.record(format!("not settled: {obstacle}"));
-                if self.apply_remedy(deadline.saturating_duration_since(Instant::now()))? {
-                    (since, remedies, deadline) =
-                        (self.site.timeline.now(), remedies + 1, Instant::now() + TIMEOUT);
+                if self.apply_remedy(waited)? {
+                    (since, remedies) = (self.site.timeline.now(), remedies + 1);
                 }
                 next_remedy = Instant::now() + REMEDY_INTERVAL;
             }
@@ -154,8 +155,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Returns whether a remedy was applied. `time_left` is the time until the ensemble must have settled.
-    fn apply_remedy(&mut self, time_left: Duration) -> Result<bool> {
+    /// Returns whether a remedy was applied. `waited` is the time since the last change of files.
+    fn apply_remedy(&mut self, waited: Duration) -> Result<bool> {
         if let Some(id) = self.site.select(|host| host.has_refused_data).pop() {
             return self.discard_data(id).map(|()| true);
         }
@@ -177,7 +178,7 @@ impl Operator {
         }
         // An emptied server has no record of its former lines, so it cannot know that they were edited.
         let has_lost_record = self.site.hosts.iter().any(|host: &Host| host.is_damaged && host.is_enabled);
-        if has_lost_record && time_left < TIMEOUT * 2 / 3 && status.contains(LINES_FILE) {
+        if has_lost_record && waited > EDIT_TIMEOUT && status.contains(LINES_FILE) {
             self.site.timeline.record(format!("REMEDY: emptying {LINES_FILE}"));
             for id in self.members.ids() {
                 let record = self.site.host(id).server.data().join(LINES_FILE);

@@ -1,5 +1,5 @@
 """Earlier releases, held against the server under test: their data, a program of their time, their commands, settings and HTTP routes,
-and an ensemble of theirs that is upgraded.
+and an ensemble and a proxy of theirs that are upgraded.
 
 Each directory here stands for the commit it is named after and brings its own checks, which stay as they are.
 """
@@ -32,7 +32,9 @@ LIMIT_S = 900
 # Number of adjacent ports, for the checks that take the first one as an argument.
 PORTS = {"check-data": 1, "check-program": 2, "check-http": 12}
 # Checks whose ports are part of their data.
-FIXED_PORTS = ("check", "check-new")
+FIXED_PORTS = ("check", "check-new", "reload")
+# Checks whose first argument is the checkout.
+OF_SOURCES = ("check-program", "check-fixture")
 
 
 def prepare(kit: Kit) -> None:
@@ -50,7 +52,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
     cases: list[outcomes.Case] = []
     pending = []
     # The checks of stored data mostly wait for servers, so they run beside the others if they have their own network.
-    with open(kit.log_file(), "w") as log, ThreadPoolExecutor(1) as background:
+    with open(kit.log_file(), "w") as log, ThreadPoolExecutor(2) as background:
         for release in sorted(path for path in HERE.iterdir() if (path / "check-cli").is_file()):
             for check in sorted(release.glob("check*")):
                 arguments = (f"{release.name}.{check.name}", command(check, binary), environment, log)
@@ -63,6 +65,9 @@ def run(kit: Kit) -> list[outcomes.Case]:
                 print(f"left out: the upgrade from {release.name}, which builds the program of that time")
             else:
                 cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
+                if (release / "reload").is_file() and upgrade.is_built(release.name):
+                    line = command(release / "reload", str(upgrade.program(release.name)), binary)
+                    cases.append(run_check(f"{release.name}.reload", line, environment, log))
     return cases + [case.result() for case in pending]
 
 
@@ -71,10 +76,10 @@ def is_isolated(check: Path) -> bool:
     return check.name in FIXED_PORTS and bool(toolchain.has_namespaces())
 
 
-def command(check: Path, binary: str) -> list[str]:
+def command(check: Path, *binaries: str) -> list[str]:
     """The command line of a check."""
-    line = [str(check), binary]
-    if check.name == "check-program":
+    line = [str(check), *binaries]
+    if check.name in OF_SOURCES:
         line.insert(1, str(toolchain.REPOSITORY))
     if check.name in PORTS:
         line.append(str(free_ports(PORTS[check.name])[0]))

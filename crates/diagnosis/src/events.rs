@@ -13,6 +13,7 @@
 mod downtime;
 mod episode;
 mod journal;
+mod links;
 mod loss_group;
 mod observation;
 mod observer;
@@ -63,6 +64,8 @@ pub enum Kind {
     SlowService,
     LeaderTransferred,
     TenantRefused,
+    /// Servers that serve have no link to each other.
+    LinkDown,
 }
 
 /// The severity of an [`Event`].
@@ -184,6 +187,7 @@ pub fn timeline(journal: &Journal, now_ms: i64) -> Vec<Event> {
         }
         _ => None,
     }));
+    events.extend(links::events(journal, &evidence));
     events.extend(slowed::events(journal, &evidence));
     events.extend(service::events(journal, &evidence));
     events.extend(refused::events(journal));

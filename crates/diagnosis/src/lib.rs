@@ -29,6 +29,8 @@ pub mod load;
 mod losses;
 mod record;
 mod search;
+#[doc(hidden)]
+pub mod survival;
 mod timeline;
 
 pub use cause::{Cause, Diagnosis, diagnose, diagnose_with};

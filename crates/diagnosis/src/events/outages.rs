@@ -69,6 +69,10 @@ impl<'j> Evidence<'j> {
         Span { from_ms: seen.at_ms, until_ms, is_ongoing: is_running && self.now_ms - until_ms < ALIVE_MS }
     }
 
+    pub(super) fn had_quorum(&self, server: i64, at_ms: i64) -> bool {
+        self.contacts.iter().any(|(it, _)| it.server == server && (it.at_ms..=it.until_ms).contains(&at_ms))
+    }
+
     /// `slow_disks` has the servers whose disks are slow now.
     pub(super) fn outages(&self, slow_disks: &[(i64, i64)]) -> Vec<Event> {
         let mut silences: BTreeMap<i64, Vec<Silence>> =

@@ -1,6 +1,7 @@
 //! Describes the servers that are not serving. One outage is one problem, however many servers it affects.
 
 use super::{Level, NO_QUORUM, Problem, Scope, Server, Service, leaderless, named, sentence, subject};
+use crate::survival::{Fault, Survival};
 
 /// Returns the availability problems of several servers. `me` names the host or server that queried them.
 pub(super) fn problems(servers: &[Server], scope: Scope, me: &str) -> Vec<Problem> {
@@ -50,9 +51,11 @@ fn quorum(servers: &[Server], me: &str) -> Option<Problem> {
     let out: Vec<&Server> = servers.iter().filter(|server| is_out(server, servers)).collect();
     let voters: Vec<&Server> = servers.iter().filter(|server| server.votes).collect();
     let missing = select(&out, |server| server.votes);
-    let (all, majority) = (voters.len(), voters.len() / 2 + 1);
-    let up = all - missing.len();
-    if up == all || up > majority {
+    // Faults of serving voters are in the leader's notes.
+    let faults = voters.iter().map(|voter| is_out(voter, servers).then_some(Fault::NotServing));
+    let survival = Survival::new((0..).zip(faults), None);
+    let (all, majority, up) = (survival.voters(), survival.quorum(), survival.counting());
+    if up == all || survival.tolerated_failures() > 0 {
         return None;
     }
     let (silent, untold) = (select(&missing, is_silent), select(&missing, is_untold));

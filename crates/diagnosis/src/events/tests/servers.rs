@@ -29,6 +29,7 @@ struct World {
     /// The parts of the readings that are not modelled.
     reading: Reading,
     slowdowns: Vec<Slowdown>,
+    broken_link: [usize; 2],
 }
 
 impl World {
@@ -43,6 +44,7 @@ impl World {
             release: "0.3.0",
             reading,
             slowdowns: Vec::new(),
+            broken_link: [0; 2],
         };
         (1..=3).for_each(|id| world.start(id));
         world.run(10);
@@ -73,7 +75,8 @@ impl World {
 
     fn linked(&self, id: usize) -> Vec<usize> {
         let is_up = |id: usize| self.runs(id) && !self.servers[id - 1].is_cut_off;
-        (1..=3).filter(|&peer| peer != id && is_up(id) && is_up(peer)).collect()
+        let is_broken = |peer: usize| [id.min(peer), id.max(peer)] == self.broken_link;
+        (1..=3).filter(|&peer| peer != id && is_up(id) && is_up(peer) && !is_broken(peer)).collect()
     }
 
     fn has_quorum(&self, id: usize) -> bool {
@@ -222,6 +225,31 @@ fn a_server_that_was_cut_off_does_not_blame_the_others_afterwards() {
             (&id_during, vec![])
         );
     }
+}
+
+#[test]
+fn a_broken_link_is_one_event_and_an_outage_is_none() {
+    let mut world = World::new();
+    world.servers[2].is_cut_off = true;
+    world.run(20);
+    world.servers[2].is_cut_off = false;
+    world.kill(2);
+    world.run(20);
+    world.start(2);
+    world.run(10);
+    assert_eq!(world.events(1, Kind::LinkDown), []);
+    world.broken_link = [2, 3];
+    world.run(20);
+    for id in 1..=3 {
+        assert_eq!(world.summaries(id, Kind::LinkDown), ["There is no link between servers 2 and 3."]);
+    }
+    world.broken_link = [0; 2];
+    world.run(4);
+    assert_eq!(
+        world.summaries(1, Kind::LinkDown),
+        ["For 20.5 s, there was no link between servers 2 and 3."]
+    );
+    assert_eq!(world.events(1, Kind::ServerDown).len(), 2);
 }
 
 #[test]

@@ -29,6 +29,7 @@ mod scheduling;
 mod service;
 mod session_reports;
 mod silences;
+mod survival;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -38,7 +39,7 @@ use ostler_recorder::STALL_MS;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
+use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term, Zxid};
 
 use crate::batch::{Batch, BatchBuilder, Proposals};
 use crate::cleaner::CleanerSettings;
@@ -55,7 +56,7 @@ use agreement::Agreement;
 use clock::LogClock;
 use disk_space::DiskSpace;
 pub use disk_space::SpaceElsewhere;
-use durability::{BacklogPressure, PendingRounds};
+use durability::{AppliedZxids, BacklogPressure, PendingRounds};
 pub use expansion::Expansion;
 use findings::SharedFindings;
 use install::Install;
@@ -246,6 +247,8 @@ pub struct CoreStatus {
     pub applied: LogIndex,
     /// Last entry that is applied and durable in the local log.
     pub durable: LogIndex,
+    /// Last transaction that is applied and durable in the local log.
+    pub durable_zxid: Zxid,
     /// Last entry in the log.
     pub last: LogIndex,
     /// Voters and learners.
@@ -340,6 +343,8 @@ pub struct Core {
     disk_space: DiskSpace,
     agreement: Agreement,
     rounds: PendingRounds,
+    applied_zxids: AppliedZxids,
+    disk_lags: survival::DiskLags,
     backlog_pressure: BacklogPressure,
     install: Option<Install>,
     /// The last snapshot offer, if this server has reported its failure to the sender.
@@ -409,6 +414,8 @@ impl Core {
             findings: SharedFindings::default(),
             agreement: Agreement::default(),
             rounds: PendingRounds::default(),
+            applied_zxids: AppliedZxids::default(),
+            disk_lags: Default::default(),
             backlog_pressure: BacklogPressure::default(),
             install: None,
             failed_offer: None,
@@ -551,6 +558,8 @@ impl Core {
         if is_gone && self.replicator.leader() == Some(node) {
             self.leader_is_gone(node, now);
         }
+        // A script that has stopped this server may ask at once whether it can stop the next.
+        self.publish_service(now);
     }
 
     /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
@@ -736,6 +745,10 @@ impl Core {
             self.apply(now, between_steps)?;
         }
         self.observe_stages(now);
+        if !self.replica.has_suspended_command() {
+            let zxid = || self.replica.state().read().last_zxid();
+            self.applied_zxids.record(self.applied, zxid, self.replicator.durable());
+        }
         self.replica.publish_now(&mut self.woken);
         self.replica.free_old_versions(now);
         self.share_findings(now);
@@ -818,9 +831,10 @@ impl Core {
             committed: self.replicator.committed(),
             applied: self.applied(),
             durable: self.applied.min(self.replicator.durable()),
+            durable_zxid: self.applied_zxids.durable(),
             last: self.replicator.last().0,
             membership: self.membership.clone(),
-            peers: self.replicator.progress(),
+            peers: self.steady_progress(),
             pending: self.replica.pending(),
             serving: self.replica.is_registered(),
             contact: self.lease.contact(),
@@ -1084,6 +1098,7 @@ impl Core {
         self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
         self.note_membership();
         self.replica.silence.membership_changed();
+        self.service.report_soon();
         self.compare_software();
         self.has_leader_work = true;
         self.effects.push(CoreEffect::Notice(CoreNotice::Nodes(self.membership.clone())));

@@ -79,8 +79,8 @@ pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, Placeme
 pub use replay::{DeleteRequest, Replayer, delete_requests, has_client_write, replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replayed, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
-    Degradation, Echo, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport, ServiceTimes,
-    ServiceView,
+    Degradation, Echo, HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport,
+    ServiceTimes, ServiceView,
 };
 pub use silence::{DetachedSession, Silences, SilentSession};
 

@@ -5,12 +5,16 @@ mod frame;
 mod gauge;
 mod round_trips;
 
+use ostler_diagnosis::survival::{Fault, Survival};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Term};
 
 pub use self::frame::{Echo, ServiceFrame};
 pub(crate) use self::gauge::{Gauge, Timer};
 pub(crate) use self::round_trips::RoundTrips;
+
+/// A disk that has spent this long on one write is not responding.
+pub const HUNG_DISK_MS: Millis = Millis(5_000);
 
 /// The current durations of the stages of a request on one server. An idle stage has 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,6 +111,7 @@ pub struct MemberService {
     pub presence: Presence,
     /// Its last report, or the default if there has been none.
     pub report: ServiceReport,
+    pub fault: Option<Fault>,
 }
 
 /// The service of all members, as one server knows it.
@@ -117,6 +122,8 @@ pub struct ServiceView {
     pub leader: Option<NodeId>,
     /// Sorted by server id.
     pub members: Vec<MemberService>,
+    /// The time since which the published views have had a [weakness](Survival::weakness).
+    pub weak_since: Option<MonoTime>,
 }
 
 impl ServiceView {
@@ -130,6 +137,19 @@ impl ServiceView {
 
     pub fn quorum_size(&self) -> usize {
         self.voters().count() / 2 + 1
+    }
+
+    /// Returns the failure tolerance. A follower's view lacks the progress of the other disks, and the servers that it cannot reach.
+    pub fn survival(&self) -> Survival {
+        let leader = self.leader.and_then(|node| self.member(node)).map(|leader| leader.server.get());
+        let mut survival =
+            Survival::new(self.voters().map(|voter| (voter.server.get(), voter.fault)), leader);
+        for one in self.reporting() {
+            for other in self.reporting().filter(|other| one.report.round_trip(other.node).is_none()) {
+                survival.break_link(one.server.get(), other.server.get());
+            }
+        }
+        survival
     }
 
     /// Returns the members whose reports are current.

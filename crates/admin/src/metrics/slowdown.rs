@@ -2,13 +2,11 @@
 
 use ostler_diagnosis::events::Slowdown;
 use ostler_diagnosis::health::listed;
-use ostler_engine::{MemberService, Presence, RoundTrip, ServiceView};
+use ostler_engine::{HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceView};
 use ostler_types::time::{Millis, MonoTime};
 
 /// A slowdown is severe from this multiple of the threshold.
 const SEVERE: u64 = 5;
-/// A disk that has spent this long on one write is not responding.
-const HUNG_MS: Millis = Millis(5_000);
 /// The core publishes a view every second. An older one shows that its thread is blocked.
 const VIEW_AGE_MS: Millis = Millis(2_000);
 /// A stage explains a delay if it takes at least this fraction of it. A write may wait for the previous one in each stage.
@@ -92,7 +90,7 @@ impl Suspect {
     }
 
     fn disks(members: &[&MemberService], delay: Millis) -> Suspect {
-        let is_hung = members.iter().all(|member| member.report.times.fsync_age >= HUNG_MS);
+        let is_hung = members.iter().all(|member| member.report.times.fsync_age >= HUNG_DISK_MS);
         let (state, measure) = if is_hung {
             ("not responding", "a log write has waited for")
         } else {
@@ -173,7 +171,7 @@ impl<'v> Assessment<'v> {
         // A single slow write is an event, but no condition until it hangs.
         let times = &self.own.report.times;
         let [disk, fsync_age] = [times.disk, times.fsync_age].map(|time| self.without_stall(time));
-        (disk >= self.threshold.max(times.cpu_wait()) || fsync_age >= HUNG_MS)
+        (disk >= self.threshold.max(times.cpu_wait()) || fsync_age >= HUNG_DISK_MS)
             .then(|| Suspect::disks(&[self.own], disk_time(self.own)).into_slowdown(None, self.threshold))
     }
 
@@ -375,6 +373,7 @@ mod tests {
             node: NodeId(id.into()),
             votes: true,
             presence: Presence::Reporting,
+            fault: None,
             report: ServiceReport {
                 round_trips: (1..=3)
                     .filter(|&to| to != id)
@@ -415,7 +414,7 @@ mod tests {
                 "the disks of servers 1, 2 and 3 are slow",
             ),
             (
-                |it| (1..=2).for_each(|id| times(it, id).fsync_age = HUNG_MS),
+                |it| (1..=2).for_each(|id| times(it, id).fsync_age = HUNG_DISK_MS),
                 "the disks of servers 1 and 2 are not responding",
             ),
             (
@@ -493,7 +492,7 @@ mod tests {
     fn only_disks_that_block_this_server_explain_its_outage() {
         let cause = |hung: &[usize]| {
             let mut view = view(0);
-            hung.iter().for_each(|&id| times(&mut view, id).fsync_age = HUNG_MS);
+            hung.iter().for_each(|&id| times(&mut view, id).fsync_age = HUNG_DISK_MS);
             assess(&view).blocking_disks().map(|text| text.split(';').take(1).collect::<String>())
         };
         assert_eq!((cause(&[]), cause(&[1])), (None, None));

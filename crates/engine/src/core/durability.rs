@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use ostler_types::LogIndex;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{LogIndex, Zxid};
 
 /// A leader whose disk is behind waits at most this long for a commit before it proposes again. With distant followers,
 /// commands would otherwise wait for up to one more round trip.
@@ -29,6 +29,25 @@ impl BacklogPressure {
 
     pub(super) fn is_sustained(&self) -> bool {
         self.0 == Self::SUSTAINED
+    }
+}
+
+/// The zxids of the entries that were applied ahead of the disk, and of the last one before them.
+#[derive(Debug, Default)]
+pub(super) struct AppliedZxids(VecDeque<(LogIndex, Zxid)>);
+
+impl AppliedZxids {
+    pub(super) fn record(&mut self, applied: LogIndex, zxid: impl FnOnce() -> Zxid, durable: LogIndex) {
+        if self.0.back().is_none_or(|&(last, _)| last != applied) {
+            self.0.push_back((applied, zxid()));
+        }
+        while self.0.get(1).is_some_and(|&(index, _)| index <= durable) {
+            self.0.pop_front();
+        }
+    }
+
+    pub(super) fn durable(&self) -> Zxid {
+        self.0.front().map_or_else(Zxid::default, |&(_, zxid)| zxid)
     }
 }
 

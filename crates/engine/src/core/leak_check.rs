@@ -61,6 +61,9 @@ impl Core {
             woken,
             effects,
             group_commit: _,
+            // One item for each member, and for each round of the backlog.
+            disk_lags: _,
+            applied_zxids: _,
             status: _,
         } = self;
         let sessions = replica.state().read().sessions().len();

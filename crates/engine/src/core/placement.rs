@@ -119,7 +119,8 @@ impl Core {
         let view = self.service_view(now);
         let slow = self.settings.placement.slow_request;
         let own = view.member(view.own).map_or(Millis::ZERO, |own| own.report.times.total());
-        let is_healthy = |other: &MemberService| other.report.times.total() < slow.max(2 * own);
+        let is_healthy =
+            |other: &MemberService| other.fault.is_none() && other.report.times.total() < slow.max(2 * own);
         if is_drained && !self.settings.placement.is_drained && !view.alternatives().any(is_healthy) {
             return false;
         }

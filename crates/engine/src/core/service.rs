@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ostler_replication::LogEntry;
+use ostler_replication::{LogEntry, PeerProgress};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
 
@@ -56,6 +56,8 @@ pub(super) struct Measurements {
     /// The end of the log at the ends of the last two intervals, the older first.
     pub(super) last_indexes: [LogIndex; 2],
     times: ServiceTimes,
+    weak_since: Option<MonoTime>,
+    last_tick: MonoTime,
     next_interval: MonoTime,
     next_report: MonoTime,
 }
@@ -149,6 +151,7 @@ impl Core {
     /// Call on every tick.
     pub(super) fn measure_service(&mut self, now: MonoTime) {
         let service = &mut self.service;
+        service.last_tick = now;
         if self.replica.has_unread_results() {
             service.unread_since.get_or_insert(now);
         } else {
@@ -192,6 +195,7 @@ impl Core {
             link.service.round_trip = link.service.samples.close(now);
         }
 
+        self.disk_lags.close_interval(self.replicator.committed());
         let last = self.replicator.last_index();
         service.last_indexes = [service.last_indexes[1], last];
         let ServiceTimes { input, output, .. } = service.times;
@@ -207,6 +211,19 @@ impl Core {
             let received = peers.map(|peer| peer.received).min().unwrap_or(last);
             service.heavy_through.take_if(|index| received >= last.min(*index));
         }
+    }
+
+    /// Whether the link to a node is up, and has recently delivered something.
+    pub(super) fn is_heard(&self, node: NodeId, now: MonoTime) -> bool {
+        self.links.get(&node).is_some_and(|link| link.up && now.since(link.heard) < REPORT_TTL_MS)
+    }
+
+    /// Returns the progress of the other nodes for monitoring. Raft clears `active` at each check of the quorum, so the links
+    /// decide it here.
+    pub(super) fn steady_progress(&self) -> Vec<PeerProgress> {
+        let mut peers = self.replicator.progress();
+        peers.iter_mut().for_each(|peer| peer.active = self.is_heard(peer.node, self.service.last_tick));
+        peers
     }
 
     fn own_report(&self, now: MonoTime) -> ServiceReport {
@@ -246,17 +263,22 @@ impl Core {
                 None if node == own => self.replica.recorder().server(),
                 None => self.links.get(&node)?.server,
             };
-            Some(MemberService { server, node, votes, presence, report })
+            let member = MemberService { server, node, votes, presence, report, fault: None };
+            Some(MemberService { fault: self.fault(&member, state.membership(), now), ..member })
         };
         let voters = self.membership.voters.iter().map(|&node| (node, true));
         let learners = self.membership.learners.iter().map(|&node| (node, false));
         let mut members: Vec<_> = voters.chain(learners).filter_map(member).collect();
         members.sort_by_key(|member| member.server);
-        ServiceView { at: now, own, leader: self.replicator.leader(), members }
+        ServiceView { at: now, own, leader: self.replicator.leader(), members, weak_since: None }
     }
 
     pub(super) fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
-        let (view, settings) = (Arc::new(self.service_view(now)), &self.settings.placement);
+        self.observe_lags(now);
+        let mut view = self.service_view(now);
+        view.weak_since = view.survival().weakness().map(|_| self.service.weak_since.unwrap_or(now));
+        self.service.weak_since = view.weak_since;
+        let (view, settings) = (Arc::new(view), &self.settings.placement);
         // A drained server serves again while no other does. After a start, it first waits for their reports.
         let has_alternative = view.alternatives().next().is_some();
         self.lease

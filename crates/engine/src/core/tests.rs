@@ -19,6 +19,7 @@ mod silence;
 mod slow_disks;
 mod snapshots;
 mod status;
+mod survival;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,8 @@ struct World {
     inboxes: Vec<Arc<Inbox>>,
     /// Nodes whose outgoing frames are silently dropped.
     muted: BTreeSet<u64>,
+    /// Pairs of nodes between which frames are silently dropped, the lower one first.
+    cut: BTreeSet<(u64, u64)>,
     /// The frames sent, with sender and receiver.
     sent: Vec<(u64, u64, PeerFrame)>,
     news: Vec<(u64, CoreNotice)>,
@@ -146,6 +149,7 @@ impl World {
             cores,
             inboxes,
             muted: BTreeSet::new(),
+            cut: BTreeSet::new(),
             sent: Vec::new(),
             news: Vec::new(),
             dead: BTreeSet::new(),
@@ -212,7 +216,8 @@ impl World {
 
     fn deliver(&mut self, from: u64, to: u64, frame: Bytes) {
         self.sent.push((from, to, PeerFrame::decode(frame.clone()).unwrap()));
-        if !self.muted.contains(&from) && !self.dead.contains(&to) {
+        let is_cut = self.cut.contains(&(from.min(to), from.max(to)));
+        if !self.muted.contains(&from) && !self.dead.contains(&to) && !is_cut {
             let now = self.now;
             self.core(to).frame(NodeId(from), frame, now).unwrap();
         }

@@ -47,6 +47,10 @@ impl ProxySupport {
         Arc::new(ProxySupport { ensemble, authenticator, sessions: AtomicUsize::new(0) })
     }
 
+    pub fn ensemble(&self) -> u64 {
+        self.ensemble
+    }
+
     /// Replaces a frontend's part of the session count.
     pub(super) fn count_sessions(&self, counted: &mut usize, sessions: usize) {
         self.sessions

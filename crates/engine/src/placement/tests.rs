@@ -8,6 +8,7 @@ fn view() -> ServiceView {
         node: NodeId(id.into()),
         votes: true,
         presence: Presence::Reporting,
+        fault: None,
         report: ServiceReport {
             priority: 1,
             is_serving: true,

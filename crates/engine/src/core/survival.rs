@@ -1,0 +1,97 @@
+//! Finds the members that cannot take part in a quorum: the input of [`Survival`](ostler_diagnosis::survival::Survival).
+
+use std::collections::BTreeMap;
+
+use ostler_diagnosis::survival::Fault;
+use ostler_tree::Membership;
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{LogIndex, NodeId, Term};
+
+use super::Core;
+use crate::service::{HUNG_DISK_MS, MemberService, Presence};
+
+/// A disk must have the entries that were committed this many measurement intervals ago.
+const LAG_INTERVALS: usize = 2;
+/// A disk that has fallen behind must keep up for this long, so that one at the limit does not alternate.
+const RECOVERY_MS: Millis = Millis(5_000);
+
+/// The progress of the disks that this server knows: its own, and on the leader those of all linked members.
+#[derive(Debug, Default)]
+pub(super) struct DiskLags {
+    /// The commit index at the ends of the last intervals, oldest first.
+    committed: [LogIndex; LAG_INTERVALS + 1],
+    term: Term,
+    disks: BTreeMap<NodeId, Lag>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Lag {
+    /// It has not caught up since the election or since its link was made.
+    #[default]
+    CatchingUp,
+    KeepingUp,
+    /// Holds the time at which it was last behind.
+    FallenBehind(MonoTime),
+}
+
+impl Lag {
+    fn next(self, is_behind: bool, now: MonoTime) -> Lag {
+        match self {
+            Lag::CatchingUp if is_behind => self,
+            _ if is_behind => Lag::FallenBehind(now),
+            Lag::FallenBehind(at) if now.since(at) < RECOVERY_MS => self,
+            _ => Lag::KeepingUp,
+        }
+    }
+}
+
+impl DiskLags {
+    pub(super) fn close_interval(&mut self, committed: LogIndex) {
+        self.committed.rotate_left(1);
+        self.committed[LAG_INTERVALS] = committed;
+    }
+}
+
+impl Core {
+    pub(super) fn observe_lags(&mut self, now: MonoTime) {
+        let (lags, term) = (&mut self.disk_lags, self.replicator.term());
+        let mut known = std::mem::take(&mut lags.disks);
+        if std::mem::replace(&mut lags.term, term) != term {
+            known.clear();
+        }
+        let mut peers = self.replicator.progress();
+        peers.retain(|peer| self.links.get(&peer.node).is_some_and(|link| link.up));
+        let own = (self.replicator.node_id(), self.replicator.durable());
+        // An empty log is behind, however recently the first entries were committed.
+        let due = lags.committed[0].max(LogIndex(1));
+        for (node, durable) in peers.iter().map(|peer| (peer.node, peer.matched)).chain([own]) {
+            lags.disks.insert(node, known.remove(&node).unwrap_or_default().next(durable < due, now));
+        }
+    }
+
+    pub(super) fn fault(
+        &self,
+        member: &MemberService,
+        membership: &Membership,
+        now: MonoTime,
+    ) -> Option<Fault> {
+        let MemberService { server, node, votes, presence, report, .. } = member;
+        let is_reachable = match presence {
+            Presence::Reporting => true,
+            // Its release sends nothing to a follower.
+            Presence::Older => !self.replicator.is_leader() || self.is_heard(*node, now),
+            Presence::Silent | Presence::Unreachable => false,
+        };
+        let report = (*presence == Presence::Reporting).then_some(report);
+        let configured = membership.slot_of(*server).and_then(|slot| membership.members.get(&slot));
+        Some(match self.disk_lags.disks.get(node) {
+            _ if !is_reachable => Fault::Unreachable,
+            _ if !votes && configured.is_some_and(|member| member.spec.votes()) => Fault::Joining,
+            Some(Lag::FallenBehind(_)) => Fault::Lagging,
+            _ if report.is_some_and(|report| !report.is_serving) => Fault::NotServing,
+            Some(Lag::CatchingUp) => Fault::Lagging,
+            _ if report.is_some_and(|report| report.times.fsync_age >= HUNG_DISK_MS) => Fault::Lagging,
+            _ => return None,
+        })
+    }
+}

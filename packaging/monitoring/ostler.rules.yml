@@ -26,13 +26,13 @@ groups:
           summary: The server {{ $labels.instance }} does not answer.
           action: Look at its machine, then at the last lines of its log. Exit status 3 means that its data cannot be used, and the log names the remedy.
 
-      # The ensemble.
+      # The ensemble. The right side of the first rule is the number of voters that count; older releases have these metrics too.
       - alert: OstlerMemberBehind
         expr: quorum_size > 1 + synced_followers - synced_non_voting_followers
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A voting member of {{ $labels.job }} is away or behind. If more fail, writes stop.
+          summary: A voting member of {{ $labels.job }} is away, behind or lacks a link. If more fail, writes stop.
           action: '"ostler members" shows which one. Start it, or look at its disk and its network. If its disk is lost, start it with an empty one.'
       - alert: OstlerLeaderChanges
         expr: increase(ostler_leader_changes[15m]) > 3

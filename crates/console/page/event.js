@@ -15,6 +15,7 @@ export const KINDS = {
   sessions_lost: "Sessions lost",
   quorum_lost: "Quorum lost",
   server_down: "Server unavailable",
+  link_down: "Link down",
   server_started: "Server started",
   leader_elected: "Leader elected",
   leader_transferred: "Leader transferred",

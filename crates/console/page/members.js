@@ -38,7 +38,7 @@ export function Members() {
       <h1>Members</h1>
       <button type="button" disabled=${!isIdle} onClick=${() => setDialog("add")}>Add server</button>
     </header>
-    <p class="lead">${quorumSummary(members)}</p>
+    <p class="lead">${members.length > 0 && tolerance(data.quorum)}</p>
     ${!may_change && why_not && html`<p class="note"><${Prose} text=${why_not} /></p>`}
     <${ErrorMessage} error=${error} refresh=${refresh} hasData />
     ${
@@ -87,16 +87,25 @@ function Row({ member, remove }) {
   </tr>`;
 }
 
+/** @param {number} count */
+const failures = (count) => (count ? plural(count, "failure") : "no failures");
+
+/** @param {Facts["quorum"]} quorum */
+function tolerance({ voters, needed, counting, tolerated_failures }) {
+  const size = `${plural(voters, "participant")}: quorum is ${needed}`;
+  if (counting === voters) return `${size}, so the ensemble tolerates ${failures(tolerated_failures)}.`;
+  return `${size}, and ${counting} ${counting === 1 ? "counts" : "count"} now, so the ensemble tolerates ${failures(tolerated_failures)}.`;
+}
+
 /**
- * Describes the quorum size and failure tolerance of a membership.
+ * Describes the quorum of a membership that does not exist yet.
  * @param {{ role: string }[]} members
  */
 function quorumSummary(members) {
   const voters = members.filter(({ role }) => role === "participant").length;
   const spare = Math.floor((voters - 1) / 2);
   if (voters < 1) return "";
-  const tolerated = spare ? plural(spare, "failure") : "no failures";
-  return `${plural(voters, "participant")}: quorum is ${Math.floor(voters / 2) + 1}, so the ensemble tolerates ${tolerated}.`;
+  return `${plural(voters, "participant")}: quorum is ${Math.floor(voters / 2) + 1}, so the ensemble will tolerate ${spare ? "at most " : ""}${failures(spare)}.`;
 }
 
 /** @param {{ data: Facts, close: () => void, refresh: () => void }} properties */

@@ -289,6 +289,7 @@ export type MemberLine = {
 export type Members = {
   version?: string;
   members: MemberLine[];
+  quorum: { voters: number; needed: number; counting: number; tolerated_failures: number };
   change?: { since_ms: number; text: string; joining?: number[]; leaving?: number[] };
   last_change?: { ended_ms: number; error?: { code: string; message: string; remedy?: string } };
   may_change: boolean;

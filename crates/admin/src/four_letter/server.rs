@@ -3,6 +3,7 @@
 use std::fmt::{self, Write};
 
 use ostler_diagnosis::health::{GROWTH_REFUSED, Notes, WRITES_REFUSED};
+use ostler_diagnosis::survival::MemberReport;
 use ostler_engine::ProposalSizes;
 use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::Mode;
@@ -39,6 +40,8 @@ pub struct ServerReport {
     pub nodes: u64,
     /// Sizes of the commands that this server has proposed. Shown only on the leader.
     pub proposal_sizes: Option<ProposalSizes>,
+    /// Shown only by `srvr`, and only in an ensemble.
+    pub member: Option<MemberReport>,
     /// Current failures and warnings.
     pub notes: Notes,
 }
@@ -100,7 +103,9 @@ pub fn srvr(server: &ServerReport) -> String {
     let mut out = String::new();
     write_head(&mut out, server);
     write_statistics(&mut out, server);
-    out
+    // Ostler's extra lines are in `srvr` because every configuration allows that word.
+    out.extend(server.member.as_ref().map(MemberReport::to_string));
+    out + &server.notes.to_string()
 }
 
 /// Formats the response to `stat`: `srvr` with a line for each connection.
@@ -113,7 +118,7 @@ pub fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
     }
     out.push('\n');
     write_statistics(&mut out, server);
-    out
+    out + &server.notes.to_string()
 }
 
 /// Returns the response to `isro`, without a trailing newline. `mode` is `None` while the server is not serving.
@@ -156,9 +161,6 @@ fn write_statistics(out: &mut String, server: &ServerReport) {
         let [last, min, max] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
         let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
     }
-    // Ostler's extra lines, present only if there is a problem. They are in `srvr` because every configuration allows
-    // that word.
-    let _ = write!(out, "{}", server.notes);
 }
 
 #[cfg(test)]
@@ -179,6 +181,7 @@ pub(super) mod tests {
             zxid: Zxid(0x132),
             nodes: 9,
             proposal_sizes: None,
+            member: None,
             notes: Notes::default(),
         }
     }

@@ -44,6 +44,8 @@ enum Check {
     Drain,
     /// Neither requests nor the disk are very slow.
     Latency,
+    /// The server counts toward the quorum, or the others cannot do without it. Only `?include=voter` runs this.
+    Voter,
 }
 
 const ALIVE: &[Check] = &[Check::Threads];
@@ -67,7 +69,9 @@ pub(super) fn add(routes: &mut Routes, slot: &ContextSlot, waits_for: &StartupSt
         routes.add(Method::GET, path, move |request: Request| {
             let context = slot.get().map(|context| &**context);
             let excluded: Vec<String> = request.parameters("exclude").collect();
-            let health = Health::of(checks, &excluded, |check| match context {
+            let voter = request.parameters("include").any(|name| name == Check::Voter.name());
+            let checks = Vec::from_iter(checks.iter().copied().chain(voter.then_some(Check::Voter)));
+            let health = Health::of(&checks, &excluded, |check| match context {
                 Some(context) => check.fault(context, &probes),
                 None => (check == Check::Data).then(|| starting_reason(&waits_for.lock())),
             });
@@ -100,6 +104,7 @@ impl Check {
             Check::Snapshots => "snapshots",
             Check::Drain => "drain",
             Check::Latency => "latency",
+            Check::Voter => "voter",
         }
     }
 
@@ -133,6 +138,7 @@ impl Check {
             }
             Check::Snapshots => trouble(|trouble| matches!(trouble, Trouble::Snapshots(_))),
             Check::Drain => context.server.metrics.is_drained().then(|| "the server is drained".to_owned()),
+            Check::Voter => context.server.metrics.why_not_counting().map(str::to_owned),
             Check::Latency => {
                 let metrics = &context.server.metrics;
                 let requests = metrics
@@ -192,7 +198,7 @@ impl Health {
             };
             (check, outcome)
         };
-        let is_unknown = |name: &&String| !HEALTHY.iter().any(|check| check.name() == **name);
+        let is_unknown = |name: &&String| !HEALTHY.iter().chain(checks).any(|check| check.name() == **name);
         Health {
             checks: checks.iter().map(outcome).collect(),
             unknown: excluded.iter().filter(is_unknown).cloned().collect(),

@@ -2,14 +2,10 @@
 
 use ostler_engine::CoreStatus;
 use ostler_platform::clock;
-use ostler_replication::PeerProgress;
 use ostler_runtime::stats::{Metric, Mode, Value};
 use ostler_types::time::MonoTime;
 
 use super::Metrics;
-
-/// A server that lags by at most this many log entries counts as synced.
-const SYNCED_ENTRIES: u64 = 1_024;
 
 impl Metrics {
     /// Returns `server_state` and, in an ensemble, `peer_state`.
@@ -44,17 +40,16 @@ impl Metrics {
 
     /// Returns the metrics that ZooKeeper reports only on the leader.
     pub(super) fn leader(&self, status: &CoreStatus) -> Vec<Metric> {
-        let active: Vec<&PeerProgress> = status.peers.iter().filter(|peer| peer.active).collect();
-        let (mut followers, mut non_voting, mut observers) = (0u64, 0u64, 0u64);
+        let connected = status.peers.iter().filter(|peer| peer.active).count() as u64;
+        let view = self.service();
+        let survival = view.survival();
+        let (mut non_voting, mut observers) = (0u64, 0u64);
         let members = self.sources.state.membership();
-        for peer in active.iter().filter(|peer| peer.matched.0 + SYNCED_ENTRIES >= status.last.0) {
-            let server = members.server_of(peer.node);
-            let member = server.and_then(|server| members.members.get(&server));
-            if member.is_some_and(|member| !member.spec.votes()) {
-                observers += 1;
-            } else {
-                followers += 1;
-                non_voting += u64::from(!peer.voter);
+        // A participant without a vote has a fault, so a member among these is an observer.
+        for learner in view.members.iter().filter(|member| !member.votes && member.fault.is_none()) {
+            match members.slot_of(learner.server).is_some_and(|slot| members.members.contains_key(&slot)) {
+                true => observers += 1,
+                false => non_voting += 1,
             }
         }
         drop(members);
@@ -62,28 +57,33 @@ impl Metrics {
         let sizes = status.proposals.sizes.map(|sizes| [sizes.last, sizes.max, sizes.min]);
         let [last, max, min] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
         vec![
-            Metric::gauge(
-                "followers",
-                "Same as learners, under its name before ZooKeeper 3.6",
-                active.len() as u64,
-            ),
+            Metric::gauge("followers", "Same as learners, under its name before ZooKeeper 3.6", connected),
             Metric::gauge(
                 "synced_followers",
-                "Followers in sync with this leader, including those that do not vote yet",
-                followers,
+                "Voters that count, less one for this leader, plus the synced followers that are not members",
+                (survival.counting() as u64).saturating_sub(1) + non_voting,
             ),
             Metric::gauge(
                 "pending_syncs",
                 "Sync requests of this server's clients that are waiting for earlier commits",
                 self.total(|s| s.barriers.get()),
             ),
-            Metric::gauge("learners", "Servers connected to this leader", active.len() as u64),
-            Metric::gauge("synced_non_voting_followers", "Synced followers that do not vote yet", non_voting),
+            Metric::gauge("learners", "Servers connected to this leader", connected),
+            Metric::gauge(
+                "synced_non_voting_followers",
+                "Synced followers that are not members yet",
+                non_voting,
+            ),
             Metric::gauge("synced_observers", "Observers in sync with this leader", observers),
             Metric::gauge("leader_uptime", "Time since this server became leader, milliseconds", uptime),
             Metric::gauge("last_proposal_size", "Size of the last command proposed, bytes", last),
             Metric::gauge("max_proposal_size", "Size of the largest command proposed, bytes", max),
             Metric::gauge("min_proposal_size", "Size of the smallest command proposed, bytes", min),
+            Metric::gauge(
+                "ostler_tolerated_failures",
+                "Voters that may fail now, whichever they are",
+                survival.tolerated_failures() as u64,
+            ),
         ]
     }
 

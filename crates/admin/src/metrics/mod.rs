@@ -23,6 +23,7 @@ pub mod prometheus;
 mod quota_sums;
 mod service;
 mod slowdown;
+mod survival;
 mod table;
 mod traffic;
 

@@ -79,6 +79,7 @@ impl Metrics {
         }
         let warnings = slow
             .into_iter()
+            .chain(self.weakness())
             .chain(self.lines_notice())
             .chain(self.placement_notes())
             .chain(certificate.map(certificate_note))

@@ -58,6 +58,8 @@ pub struct Sources {
     pub status: Arc<Mutex<CoreStatus>>,
     pub lease: Arc<Lease>,
     pub ensemble: Arc<EnsembleView>,
+    /// The hash of the cluster id, which clients may know.
+    pub cluster: u64,
     pub migration: Arc<Migration>,
     pub recorder: Arc<Recorder>,
     /// `ostler.slowRequestTime`.
@@ -183,7 +185,11 @@ impl Metrics {
 
     /// Returns the data for `srvr`.
     pub fn server(&self) -> ServerReport {
-        ServerReport { notes: self.notes(), ..self.server_with(&self.sources.state.summary()) }
+        ServerReport {
+            member: self.member_report(),
+            notes: self.notes(),
+            ..self.server_with(&self.sources.state.summary())
+        }
     }
 
     /// Returns the process metrics, which are not part of [`table`](Self::table) or `mntr`.
@@ -614,6 +620,7 @@ impl Metrics {
             outstanding: self.total(|s| s.outstanding.get()),
             zxid: state.zxid,
             nodes: state.totals.znodes as u64,
+            member: None,
             notes: Notes::default(),
         }
     }
@@ -667,6 +674,7 @@ pub(super) mod tests {
             status: Arc::default(),
             lease: Arc::new(Lease::alone()),
             ensemble: Arc::default(),
+            cluster: 1,
             migration: Arc::default(),
             recorder: Arc::default(),
             slow_request: Millis(200),

@@ -65,6 +65,11 @@ fn a_server_without_a_majority_is_alive_and_not_ready() {
         assert_eq!((&state["voting"], &state["zabstate"]), (&(id != 3).into(), &"broadcast".into()));
     }
     wait_for("the observer", || command(leader, "observers")["observers"][0]["sid"] == 3);
+    for id in [1, 2, 3] {
+        wait_for("a server that counts", || {
+            get(&ensemble, id, "/readyz?include=voter").1.contains(r#""voter":"ok""#)
+        });
+    }
 
     let left = 3 - leader;
     ensemble.kill(leader);

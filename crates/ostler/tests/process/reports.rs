@@ -56,6 +56,25 @@ fn a_leader_and_a_follower_show_zookeepers_metrics() {
 }
 
 #[test]
+fn an_emptied_follower_is_synced_only_when_the_other_one_can_be_stopped() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], STEADY);
+    let leader = ensemble.leader(&[1, 2, 3]);
+    let (emptied, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    ensemble.stop(emptied);
+    wait_for("the stop to be noticed", || number(&ensemble, leader, "zk_synced_followers") == 1);
+    assert_eq!(number(&ensemble, leader, "zk_ostler_tolerated_failures"), 0);
+    ensemble.wipe(emptied);
+    ensemble.start(emptied);
+    wait_for("both followers", || number(&ensemble, leader, "zk_synced_followers") == 2);
+    ensemble.kill(other);
+    block_on(async {
+        let client = ensemble.client(leader).await;
+        client.create("/n", b"v", &open_acl(), CreateMode::Persistent).await.unwrap();
+    });
+}
+
+#[test]
 fn a_leader_counts_syncs_and_sessions_that_resume_elsewhere() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], STEADY);

@@ -63,6 +63,7 @@ impl Reporting {
             status: core.status.clone(),
             lease: shared.lease.clone(),
             ensemble: shared.ensemble.clone(),
+            cluster: shared.proxy_support.ensemble(),
             migration: shared.migration.clone(),
             recorder: shared.recorder.clone(),
             slow_request: ostler_types::time::Millis::from_duration(config.placement.slow_request),

@@ -123,7 +123,7 @@ spec:
             failureThreshold: 3
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?include=voter
               port: admin
             periodSeconds: 5
             timeoutSeconds: 5

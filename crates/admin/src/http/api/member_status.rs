@@ -1,6 +1,7 @@
 //! The status that each server reports about itself for the overview.
 
 use ostler_diagnosis::health::{Name, Notes, Server, Service};
+use ostler_diagnosis::survival::MemberReport;
 use ostler_engine::CoreStatus;
 use ostler_replication::PeerProgress;
 use ostler_runtime::backups::BackupState;
@@ -37,6 +38,8 @@ pub(super) struct MemberStatus {
     pub(super) watches: u64,
     /// The [notes](Notes), as lines of `srvr`.
     pub(super) notes: String,
+    /// The [`MemberReport`], as lines of `srvr`. Releases before 0.5.0 report none.
+    pub(super) member: String,
     /// Ids of the connected peers.
     pub(super) connected: Vec<i64>,
     /// Replication progress of the other servers. Only the leader reports it.
@@ -77,6 +80,7 @@ impl MemberStatus {
             memory_limit_bytes: room.map(|room| room.limit),
             watches: metrics.watches(),
             notes: report.notes.to_string(),
+            member: report.member.as_ref().map(MemberReport::to_string).unwrap_or_default(),
             connected: connected.into_iter().map(ServerId::get).collect(),
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
@@ -89,6 +93,12 @@ impl MemberStatus {
 
     pub(super) fn zxid(&self) -> Zxid {
         Zxid(self.zxid)
+    }
+
+    /// Returns the last transaction on the disk if that does not keep up, or else the last one applied.
+    pub(super) fn stored_zxid(&self) -> Zxid {
+        let lagging = MemberReport::read(&self.member).and_then(|report| report.lagging_zxid());
+        lagging.map_or(self.zxid(), |zxid| Zxid(zxid as i64))
     }
 
     /// Whether this server is the leader and has no recent message from `peer`.

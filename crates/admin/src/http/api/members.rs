@@ -18,7 +18,7 @@ use super::access::Need;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
-use super::overview::{Member, Overview};
+use super::overview::{Member, Overview, Quorum};
 use super::{ApiResponse, Call};
 use crate::http::Context;
 
@@ -50,6 +50,7 @@ struct ReconfigOutcome {
 struct Page<'a> {
     version: String,
     members: Vec<MemberJson<'a>>,
+    quorum: Quorum,
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<Change>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -158,6 +159,7 @@ fn show(status: StatusCode, caller: &Caller, context: &Context) -> Result<ApiRes
     let page = Page {
         version: format!("{:x}", membership.version.0),
         members: overview.members.iter().map(|member| MemberJson { member, line: line(member.id) }).collect(),
+        quorum: overview.quorum,
         change: change(membership, since_ms, |id| overview.progress.get(&id).cloned()),
         last_change,
         may_change: why_not.is_none(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
+use ostler_diagnosis::survival::{MemberReport, Survival};
 use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
@@ -100,12 +101,22 @@ struct Totals {
     expired_last_hour: usize,
 }
 
+/// The failure tolerance of the ensemble.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Quorum {
+    voters: usize,
+    needed: usize,
+    counting: usize,
+    tolerated_failures: usize,
+}
+
 /// The overview response. It does not depend on the caller, so it can be cached.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Overview {
     now_ms: i64,
     server: i64,
     pub(super) health: Health,
+    pub(super) quorum: Quorum,
     pub(super) members: Vec<Member>,
     links: Vec<Link>,
     rates: EnsembleRates,
@@ -193,6 +204,7 @@ impl Overview {
             health_input.iter_mut().for_each(|server| server.notes.remove_lost());
         }
         let newest = answers.iter().map(MemberStatus::zxid).max().unwrap_or_default();
+        let links = links(&members, &answers);
         Overview {
             now_ms: clock::wall_ms(),
             server: context.server.server_id(),
@@ -201,7 +213,8 @@ impl Overview {
                 Scope::Ensemble,
                 &format!("server {}", context.server.server_id()),
             ),
-            links: links(&members, &answers),
+            quorum: quorum(&members, &health_input, &answers, &links),
+            links,
             rates: rates(&answers),
             totals: totals(context, &answers),
             backup: answers
@@ -226,6 +239,27 @@ impl Overview {
                 })
                 .collect(),
         }
+    }
+}
+
+/// `servers` has an entry for each of `members`.
+fn quorum(
+    members: &[ConfiguredMember],
+    servers: &[health::Server],
+    statuses: &[MemberStatus],
+    links: &[Link],
+) -> Quorum {
+    let report = |id: i64| MemberReport::read(&statuses.iter().find(|status| status.server == id)?.member);
+    let reports: Vec<_> = members.iter().map(|member| report(member.id)).collect();
+    let all = members.iter().zip(servers).zip(&reports);
+    let all: Vec<_> = all.map(|((member, server), report)| (member.id, server, report.as_ref())).collect();
+    let mut survival = Survival::of_members(&all);
+    links.iter().filter(|link| !link.connected).for_each(|link| survival.break_link(link.from, link.to));
+    Quorum {
+        voters: survival.voters(),
+        needed: survival.quorum(),
+        counting: survival.counting(),
+        tolerated_failures: survival.tolerated_failures(),
     }
 }
 
@@ -283,7 +317,7 @@ impl State {
             up_since_ms,
             zxid: status.zxid().to_string(),
             // The lag is undefined between zxids of different leaders.
-            lag: newest.since(status.zxid()).unwrap_or(0),
+            lag: newest.since(status.stored_zxid()).unwrap_or(0),
             connections: status.connections,
             outstanding: status.outstanding,
             received_per_s: status.received_per_s,

@@ -218,6 +218,7 @@ const RESOURCES = {
   "GET members": (world) => ({
     version: "100000003",
     members: world.scenario.servers > 1 ? lines(world.scenario, Date.now()) : [],
+    quorum: quorum(lines(world.scenario, Date.now())),
     change: world.change,
     may_change: true,
   }),
@@ -226,6 +227,13 @@ const RESOURCES = {
     return {};
   },
 };
+
+/** @param {{ role: string, state?: string }[]} members */
+function quorum(members) {
+  const voters = members.filter(({ role }) => role === "participant");
+  const [needed, counting] = [Math.floor(voters.length / 2) + 1, voters.filter(({ state }) => state === "serving").length];
+  return { voters: voters.length, needed, counting, tolerated_failures: Math.max(0, counting - needed) };
+}
 
 /** @param {MockState} world @returns {Hot} */
 function hot({ scenario, sessions }) {

@@ -2,10 +2,13 @@
 //! `srvr`, which every ZooKeeper-compatible server allows by default.
 
 mod args;
+#[cfg(test)]
+mod fake_server;
 mod health;
 mod load;
 mod members;
 mod paths;
+mod split;
 mod stats;
 mod table;
 mod top;
@@ -16,7 +19,8 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ostler_diagnosis::health::Scope;
+use ostler_diagnosis::health::{Problem, Scope};
+use ostler_diagnosis::survival::{Fault, MemberReport, Survival};
 use serde::Serialize;
 
 use crate::access::Access;
@@ -97,6 +101,10 @@ impl State {
         }
     }
 
+    fn report(&self) -> Option<&MemberReport> {
+        self.stats()?.report.as_deref()
+    }
+
     /// Whether it serves reads and writes.
     fn is_healthy(&self) -> bool {
         self.stats().is_some_and(|stats| stats.trouble.is_none())
@@ -137,26 +145,29 @@ async fn ask(access: &Access, members: &[Member], time_limit: Duration) -> Vec<S
 
 /// Prints the state of the given servers.
 ///
-/// Exit status 0: all are serving and accept writes; 1: otherwise.
+/// Exit status 0: all are serving, accept writes and belong to one ensemble; 1: otherwise.
 pub fn status(args: &StatusArgs) -> ExitCode {
     exit(block_on(async {
         let members: Vec<Member> = args.connect.servers.iter().cloned().map(Member::named).collect();
-        let answers = ask(&args.access.get(), &members, args.time_limit()).await;
-        print(&answers, Scope::Some, args.json)?;
-        Ok(answers.iter().all(|answer| answer.state.is_healthy()))
+        let (access, time_limit) = (args.access.get(), args.time_limit());
+        let mut answers = ask(&access, &members, time_limit).await;
+        let split = split::find(&access, &mut answers, time_limit).await;
+        print(&answers, Scope::Some, split.as_ref(), args.json)?;
+        Ok(split.is_none() && answers.iter().all(|answer| answer.state.is_healthy()))
     }))
 }
 
 /// Prints the members of the ensemble and their state.
 ///
-/// Exit status 0: there is a leader, and a quorum of voters accepts writes; 1: otherwise, or the membership is unknown.
+/// Exit status 0: there is one leader, and a quorum of voters accepts writes; 1: otherwise, or the membership is unknown.
 pub fn members(args: &MembersArgs) -> ExitCode {
     exit(block_on(async {
         let (access, time_limit) = (args.status.access.get(), args.status.time_limit());
         let (members, are_all) = members::of(&access, &args.status.connect, time_limit).await;
-        let answers = ask(&access, &members, time_limit).await;
-        print(&answers, health::scope(are_all), args.status.json)?;
-        Ok(are_all && is_healthy(&answers))
+        let mut answers = ask(&access, &members, time_limit).await;
+        let split = split::find(&access, &mut answers, time_limit).await;
+        print(&answers, health::scope(are_all), split.as_ref(), args.status.json)?;
+        Ok(are_all && split.is_none() && is_healthy(&answers))
     }))
 }
 
@@ -182,14 +193,14 @@ pub fn watches(args: &WatchesArgs) -> ExitCode {
 }
 
 fn is_healthy(answers: &[ServerStatus]) -> bool {
-    let voters = || answers.iter().filter(|answer| answer.member.votes());
-    let serving =
-        voters().filter(|answer| answer.state.is_healthy()).filter_map(|answer| answer.state.stats());
+    let voters = || (0..).zip(answers).filter(|(_, answer)| answer.member.votes());
     let leads = |stats: &ServerStats| matches!(stats.mode, Mode::Leader | Mode::Standalone);
-    serving.clone().count() * 2 > voters().count() && serving.into_iter().any(leads)
+    let leader = voters().find(|(_, answer)| answer.state.stats().is_some_and(leads));
+    let faults = voters().map(|(at, answer)| (at, (!answer.state.is_healthy()).then_some(Fault::NotServing)));
+    Survival::new(faults, leader.map(|(at, _)| at)).is_led()
 }
 
-fn print(answers: &[ServerStatus], scope: Scope, json: bool) -> Result<()> {
+fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, json: bool) -> Result<()> {
     let mut text = String::new();
     if json {
         for answer in answers {
@@ -200,12 +211,18 @@ fn print(answers: &[ServerStatus], scope: Scope, json: bool) -> Result<()> {
         let page = Page::of_stdout();
         let table = |answers: &[ServerStatus]| table::servers(answers, &[]).lines(page).join("\n") + "\n";
         text = match io::stdout().is_terminal() {
+            // The summary would call the servers healthy.
+            true if split.is_some() => table(answers) + "\n",
             true => table(&without_remedies(answers)) + "\n" + &health::text(answers, scope, page),
             // Keep the non-terminal output stable: scripts parse it.
             false => table(answers) + &health::notes(answers),
         };
     }
-    Ok(crate::terminal::print_styled(&text)?)
+    crate::terminal::print_styled(&text)?;
+    if let Some(Problem { text, remedy, .. }) = split {
+        eprintln!("error: {text} {remedy}");
+    }
+    Ok(())
 }
 
 /// Removes the remedies from the servers' reasons, for a table that the health summary follows.

@@ -14,7 +14,7 @@ use crate::access::local::LocalArgs;
 /// Show the status of servers
 ///
 /// Works with any ZooKeeper-compatible server. Suitable for health checks: the exit status is 0 if all given servers
-/// are serving clients, and 1 otherwise.
+/// are serving clients, and 1 otherwise, or if they have two leaders or belong to different clusters.
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
     /// Servers to query, as HOST:PORT,...
@@ -41,9 +41,9 @@ pub struct MembersArgs {
 
 /// Check whether a server can be stopped safely for an upgrade or restart
 ///
-/// Queries all members of the ensemble. Stopping is safe if the other servers are serving, up to date and form a
-/// quorum, and no reconfiguration is in progress. Their clients are then unaffected. Otherwise the command prints the
-/// reasons and remedies.
+/// Queries all members of the ensemble. Stopping is safe if the other servers are serving, have the latest writes on
+/// their disks and can form a quorum, and no reconfiguration is in progress. Their clients are then unaffected.
+/// Otherwise the command prints the reasons and remedies.
 ///
 /// The exit status is 0 if stopping is safe, and 1 if it is unsafe or unknown: `ostler upgrade-check --wait 600 &&
 /// systemctl restart ostler`

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ostler_diagnosis::health::Notes;
+use ostler_diagnosis::survival::MemberReport;
 use serde::Serialize;
 
 /// Role of a server in its ensemble.
@@ -57,6 +58,8 @@ pub(super) struct ServerStats {
     /// All failures and warnings that the server reports.
     #[serde(skip)]
     pub(super) notes: Box<Notes>,
+    #[serde(skip)]
+    pub(super) report: Option<Box<MemberReport>>,
 }
 
 /// The last transaction that a server has applied.
@@ -86,6 +89,11 @@ impl ServerStats {
     /// Whether the server supports Ostler's extra four-letter words. Other servers would log them as errors.
     pub(super) fn is_ostler(&self) -> bool {
         self.release.is_some()
+    }
+
+    /// Returns the last transaction on the disk if that does not keep up, or else the last one applied.
+    pub(super) fn stored_zxid(&self) -> Zxid {
+        self.report.as_ref().and_then(|report| report.lagging_zxid()).map_or(self.zxid, Zxid)
     }
 
     /// Parses a `srvr` response. Returns `None` unless the server is serving.
@@ -124,6 +132,7 @@ impl ServerStats {
             trouble: notes.trouble.clone(),
             warning: notes.warnings.first().cloned(),
             notes: Box::new(notes),
+            report: MemberReport::read(answer).map(Box::new),
         })
     }
 }
@@ -191,6 +200,7 @@ mod tests {
                 trouble: None,
                 warning: None,
                 notes: Box::default(),
+                report: None,
             }
         );
         for other in ["", "srvr is not executed because it is not in the whitelist.", "Mode: x\nZxid: 0x1"] {

@@ -225,7 +225,11 @@ pub(super) fn servers(answers: &[ServerStatus], rates: &[Option<Rate>]) -> Table
         let mut row = if has_ids { vec![id] } else { vec![] };
         row.push(member.address.to_string());
         if let State::Serving(stats) = state {
-            row.extend([stats.mode.to_string(), stats.zxid.to_string(), lag(stats.mode, stats.zxid, newest)]);
+            row.extend([
+                stats.mode.to_string(),
+                stats.zxid.to_string(),
+                lag(stats.mode, stats.stored_zxid(), newest),
+            ]);
             if !rates.is_empty() {
                 let rate = rates.get(at).copied().flatten();
                 let shown =

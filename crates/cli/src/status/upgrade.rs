@@ -1,5 +1,6 @@
 //! `ostler upgrade-check`: checks that stopping a server does not affect the clients of the others.
 
+mod sample;
 mod verdict;
 
 use std::io;
@@ -8,18 +9,21 @@ use std::time::Duration;
 use ostler_client::ConnectString;
 use tokio::time::{Instant, sleep};
 
-use super::stats::{ServerStats, Zxid};
-use super::{Result, ServerStatus, State, UpgradeCheckArgs, ask, members};
+use super::stats::ServerStats;
+use super::{Result, ServerStatus, UpgradeCheckArgs, ask, members, split};
 use crate::access::Access;
 use crate::page::Page;
 use crate::{Progress, four_letter};
 
+use sample::Sample;
 use verdict::{BackupStatus, Verdict};
 
 /// Interval between checks with `--wait`.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for polling lagging servers. Healthy servers catch up within milliseconds.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(50);
+/// Time after which the servers report a silent link or a stalled disk: 3 s of silence, and 1 s each for the report and its use.
+const DETECTION_TIME: Duration = Duration::from_secs(5);
 
 /// Returns whether the server can be stopped.
 pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
@@ -47,6 +51,7 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
 /// Queries the whole ensemble and decides whether the first of `servers` can be stopped.
 async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -> Verdict {
     let named = &servers.servers[0];
+    // This opens a session. That is a write, so it also tests the disks of an idle ensemble.
     let (members, gap) = members::find(access, servers, time_limit).await;
     if let Some(gap) = gap {
         let remedy = if servers.servers.len() == 1 {
@@ -61,22 +66,32 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
         return Verdict::unknown(named, gap, "Use the address that `ostler members` shows.");
     };
     let mut answers = ask(access, &members, time_limit).await;
-    let newest = answers.iter().filter_map(zxid).max().unwrap_or_default();
-    let is_late =
-        |(at, answer): (usize, &ServerStatus)| at != server && zxid(answer).is_some_and(|zxid| zxid < newest);
-    // A server has caught up once it reaches the newest zxid of the first sample, regardless of later writes.
-    let until = Instant::now() + time_limit;
-    while Instant::now() < until && answers.iter().enumerate().any(is_late) {
-        sleep(CATCH_UP_INTERVAL).await;
-        for (at, answer) in answers.iter_mut().enumerate() {
-            if is_late((at, &*answer)) {
-                let address = answer.member.address.to_string();
-                answer.state = State::of(access, &address, time_limit).await;
-            }
-        }
+    let written = Instant::now();
+    // Other servers on the command line are irrelevant to a standalone server.
+    if !sample::is_standalone(&answers[server])
+        && let Some(problem) = split::find(access, &mut answers, time_limit).await
+    {
+        return Verdict::refusal(named, problem);
     }
-    let backup = backup_status(access, &answers, time_limit).await;
-    Verdict::new(answers, server, newest, backup)
+    let mut sample = Sample::new(answers, server);
+    settle(access, &mut sample, time_limit).await;
+    if sample.may_hide_faults() && verdict::reasons(&sample).is_empty() {
+        tokio::time::sleep_until(written + DETECTION_TIME).await;
+        sample.refresh(access, time_limit).await;
+        settle(access, &mut sample, time_limit).await;
+        sample.read_older_links(access, time_limit).await;
+    }
+    let backup = backup_status(access, &sample.answers, time_limit).await;
+    Verdict::new(sample, backup)
+}
+
+/// Gives the serving members time to catch up, and to learn of each other's recovery.
+async fn settle(access: &Access, sample: &mut Sample, time_limit: Duration) {
+    let until = Instant::now() + time_limit;
+    while Instant::now() < until && sample.is_unsettled() {
+        sleep(CATCH_UP_INTERVAL).await;
+        sample.refresh(access, time_limit).await;
+    }
 }
 
 /// Queries the servers for the newest scheduled backup.
@@ -109,12 +124,9 @@ fn backup_age_in(metrics: &str) -> Option<u64> {
     metric("zk_ostler_backup_age_seconds\t")
 }
 
-fn zxid(answer: &ServerStatus) -> Option<Zxid> {
-    Some(answer.state.stats()?.zxid)
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::State;
     use super::super::members::Member;
     use super::*;
 

@@ -53,6 +53,21 @@ fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
 }
 
 #[test]
+fn servers_of_different_clusters_fail_the_status() {
+    let (mut one, mut other) = (Ensemble::new(1), Ensemble::new(1));
+    one.form(&[1], "standaloneEnabled=false");
+    other.form(&[1], "standaloneEnabled=false");
+    let status = |servers: [&Ensemble; 2]| {
+        let servers = servers.map(|ensemble| ensemble.address(1).to_string()).join(",");
+        run(&["status", "--timeout", LONG_TIMEOUT_MS, &servers])
+    };
+    let split = status([&one, &other]);
+    assert_eq!(split.status.code(), Some(1));
+    assert!(text(&split.stderr).contains("not one ensemble: cluster 0x"), "{}", text(&split.stderr));
+    assert_eq!(status([&one, &one]).status.code(), Some(0));
+}
+
+#[test]
 fn a_server_whose_peers_are_silent_behind_open_links_always_gives_a_reason() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use ostler_client::ServerAddress;
 use ostler_diagnosis::counted;
-use ostler_diagnosis::health::{DRAINED, Level, Notes, Problem, Server, Service, leaderless};
+use ostler_diagnosis::health::{DRAINED, Level, Name, Notes, Problem, Server, Service, leaderless};
+use ostler_diagnosis::survival::Fault;
 use serde::Serialize;
 
 use super::super::health::to_diagnosis;
-use super::super::stats::{Mode, Zxid};
+use super::super::stats::Mode;
 use super::super::{ServerStatus, State};
+use super::sample::{Sample, release_number};
 use crate::page::Page;
 
 /// Indentation of reasons and notes.
@@ -18,6 +20,7 @@ const INDENT: &str = "  ";
 const OLD_BACKUP: u64 = 86_400;
 /// Name of the querying side in diagnosis messages.
 const ME: &str = "this machine";
+const WAIT: &str = "Wait for it to catch up.";
 
 /// State of the scheduled backups, according to `mntr`.
 #[derive(Clone, Copy, Debug)]
@@ -55,32 +58,24 @@ pub(super) struct Verdict {
 impl Verdict {
     /// Returns a negative verdict for lack of information. `gap` is the cause.
     pub(super) fn unknown(server: &ServerAddress, gap: &str, remedy: &str) -> Verdict {
+        Verdict::refusal(server, problem(format!("Ensemble state unknown: {gap}."), remedy))
+    }
+
+    pub(super) fn refusal(server: &ServerAddress, reason: Problem) -> Verdict {
         Verdict {
             is_safe: false,
             server: server.to_string(),
             id: None,
-            reasons: vec![problem(format!("Ensemble state unknown: {gap}."), remedy)],
+            reasons: vec![reason],
             notes: Vec::new(),
             backup_age_s: None,
             members: Vec::new(),
         }
     }
 
-    /// Decides on the server at index `stopped` of `answers`, which cover the whole ensemble. `newest` is the highest
-    /// zxid in the first sample.
-    pub(super) fn new(
-        mut answers: Vec<ServerStatus>,
-        stopped: usize,
-        newest: Zxid,
-        backup_status: BackupStatus,
-    ) -> Verdict {
-        // Other servers on the command line are irrelevant to a standalone server.
-        let is_alone = answers.len() == 1 || mode(&answers[stopped]) == Some(Mode::Standalone);
-        if is_alone {
-            answers = vec![answers.swap_remove(stopped)];
-        }
-        let stopped = if is_alone { 0 } else { stopped };
-        let reasons = if is_alone { Vec::new() } else { reasons(&answers, stopped, newest) };
+    pub(super) fn new(sample: Sample, backup_status: BackupStatus) -> Verdict {
+        let reasons = reasons(&sample);
+        let Sample { answers, stopped, .. } = sample;
         let server = &answers[stopped].member;
         Verdict {
             is_safe: reasons.is_empty(),
@@ -128,25 +123,38 @@ fn mode(answer: &ServerStatus) -> Option<Mode> {
     Some(answer.state.stats()?.mode)
 }
 
-/// Returns the reasons not to stop a member of a multi-server ensemble.
-fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Problem> {
+/// Returns the reasons not to stop the server. There are none if it is the only one.
+pub(super) fn reasons(sample: &Sample) -> Vec<Problem> {
+    let (answers, stopped) = (&sample.answers, sample.stopped);
     let others = || answers.iter().enumerate().filter(|(at, _)| *at != stopped).map(|(_, answer)| answer);
     let mut reasons = Vec::new();
+    if answers.len() == 1 {
+        return reasons;
+    }
 
-    let voters = answers.iter().filter(|answer| answer.member.votes()).count();
-    let left = others().filter(|answer| answer.member.votes() && answer.state.is_healthy()).count();
-    let needed = voters / 2 + 1;
-    if left < needed {
+    let (survival, id) = (sample.survival(), sample.id(stopped));
+    let (voters, needed) = (survival.voters(), survival.quorum());
+    if !survival.can_stop(id) {
+        let left = survival.counting_without(Some(id));
         let text = format!(
             "Quorum would be lost: {left} of {voters} voters would remain and {needed} are needed. Writes would block until it restarts."
         );
-        let remedy = match others().all(|answer| answer.state.is_healthy()) {
+        let remedy = match left + 1 == voters {
             true => {
                 "Add a server first, or stop it during low traffic: clients wait and keep their sessions."
             }
             false => "",
         };
         reasons.push(problem(text, remedy));
+    }
+    // Even with a quorum, some server might not reach the next leader.
+    if let Some(links) =
+        survival.missing_links(Some(id)).filter(|_| sample.stops_leader() || !reasons.is_empty())
+    {
+        reasons.push(problem(
+            format!("The remaining voters are not fully connected: {links}."),
+            "Check the network and the firewalls between them.",
+        ));
     }
 
     let is_drained =
@@ -171,7 +179,7 @@ fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Proble
             notes.trouble = None;
         } else {
             reasons.extend(server.outage(false, ME));
-            reasons.extend(behind(server, newest));
+            reasons.extend(behind(sample, at, &server.name, survival.fault(sample.id(at))));
         }
         reasons.extend(Server { notes, ..server.clone() }.notes());
     }
@@ -184,15 +192,26 @@ fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Proble
     reasons
 }
 
-/// Returns a problem if the server lags behind `newest`.
-fn behind(server: &Server, newest: Zxid) -> Option<Problem> {
-    let zxid = Zxid(server.zxid?);
-    let text = match zxid.lag(newest) {
-        _ if zxid >= newest => return None,
-        Some(lag) => format!("{} is {lag} transactions behind.", server.name),
-        None => format!("{} has not synchronized with the current leader yet.", server.name),
+/// Returns a problem if the server at index `at` serves, but does not count.
+fn behind(sample: &Sample, at: usize, name: &Name, fault: Option<Fault>) -> Option<Problem> {
+    let stats = sample.answers[at].state.stats()?;
+    let lag = sample.behind(at).map(|zxid| zxid.lag(sample.newest));
+    let (state, remedy) = match (lag, fault) {
+        (Some(Some(lag)), _) if stats.zxid < sample.newest => (format!("is {lag} transactions behind"), WAIT),
+        (Some(None), _) if stats.zxid < sample.newest => {
+            ("has not synchronized with the current leader yet".into(), WAIT)
+        }
+        (Some(_), _) | (_, Some(Fault::Lagging)) => (
+            "has not stored recent writes".into(),
+            "Wait for it to catch up, or check the disk of its dataLogDir.",
+        ),
+        (_, Some(Fault::Joining)) => ("has no vote yet".into(), WAIT),
+        (_, Some(Fault::NotServing)) if stats.trouble.is_none() && stats.mode != Mode::ReadOnly => {
+            ("has recently not been serving".into(), "Wait, or see its log.")
+        }
+        _ => return None,
     };
-    Some(problem(text, "Wait for it to catch up."))
+    Some(problem(format!("{name} {state}."), remedy))
 }
 
 /// Returns the informational notes.
@@ -257,7 +276,7 @@ fn releases(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
         if let Some(release) = release(answer) {
             let name =
                 answer.member.id.map_or_else(|| answer.member.address.to_string(), |id| id.to_string());
-            servers.entry((number(&release), release)).or_default().push(name);
+            servers.entry((release_number(&release), release)).or_default().push(name);
         }
     }
     let Some(((_, oldest), with_oldest)) = servers.first_key_value().filter(|_| servers.len() > 1) else {
@@ -277,17 +296,12 @@ fn releases(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
     notes
 }
 
-/// Parses a release for numeric comparison: 0.10.0 is newer than 0.9.1.
-fn number(release: &str) -> Vec<u64> {
-    let digits = |part: &str| part.chars().take_while(char::is_ascii_digit).collect::<String>();
-    release.split('.').take(3).map(|part| digits(part).parse().unwrap_or(0)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use ostler_types::member::Role;
 
     use super::super::super::members::Member;
+    use super::super::super::stats::Zxid;
     use super::*;
 
     const NEWEST: Zxid = Zxid(0x1_0000_0100);
@@ -308,8 +322,14 @@ mod tests {
         (1..).zip(lines).map(answer).collect()
     }
 
+    fn decide(answers: Vec<ServerStatus>, stopped: usize, backup: BackupStatus) -> Verdict {
+        let mut sample = Sample::new(answers, stopped);
+        sample.newest = NEWEST;
+        Verdict::new(sample, backup)
+    }
+
     fn verdict(lines: &[&str], stopped: usize) -> Verdict {
-        Verdict::new(answers(lines), stopped - 1, NEWEST, BackupStatus::Age(600))
+        decide(answers(lines), stopped - 1, BackupStatus::Age(600))
     }
 
     #[track_caller]
@@ -374,18 +394,40 @@ mod tests {
             stats.zxid = Zxid(zxid);
             answers
         };
-        let late = Verdict::new(lacking(0x1_0000_00f0), 1, NEWEST, BackupStatus::NotFound);
+        let late = decide(lacking(0x1_0000_00f0), 1, BackupStatus::NotFound);
         assert!(
             late.text(Page::default()).contains("  Server 3 is 16 transactions behind. Wait"),
             "{late:?}"
         );
-        let before = Verdict::new(lacking(0x50), 1, NEWEST, BackupStatus::NotFound);
-        assert!(!before.is_safe() && before.reasons[0].text.contains("the current leader"), "{before:?}");
-        assert!(Verdict::new(lacking(0x1_0000_00f0), 2, NEWEST, BackupStatus::NotFound).is_safe());
+        let before = decide(lacking(0x50), 1, BackupStatus::NotFound);
+        assert!(!before.is_safe() && before.reasons[1].text.contains("the current leader"), "{before:?}");
+        assert!(decide(lacking(0x1_0000_00f0), 2, BackupStatus::NotFound).is_safe());
         assert!(
-            Verdict::new(lacking(0x1_0000_0200), 1, NEWEST, BackupStatus::NotFound).is_safe(),
+            decide(lacking(0x1_0000_0200), 1, BackupStatus::NotFound).is_safe(),
             "it has more than was asked for"
         );
+    }
+
+    /// Returns the lines of a server that reports its disk and the voters.
+    fn reporting(mode: &str, id: u8, durable: Zxid, voters: &str) -> String {
+        format!("{mode}\nCluster: 0x1\nServer id: {id}\nDurable: {durable}\nVoters: {voters}")
+    }
+
+    #[test]
+    fn a_write_that_is_applied_but_not_on_the_disk_blocks_the_stop() {
+        let hung = reporting(FOLLOWS, 3, Zxid(NEWEST.0 - 1), "1, 2, 3");
+        refused(&[LEADS, FOLLOWS, &hung], 2, "Quorum would be lost: 1 of 3");
+        refused(&[LEADS, FOLLOWS, &hung], 2, "Server 3 has not stored recent writes.");
+        assert!(verdict(&[LEADS, FOLLOWS, &hung], 3).is_safe());
+        let leader = reporting(LEADS, 1, NEWEST, "1, 2, 3 lagging");
+        refused(&[&leader, FOLLOWS, FOLLOWS], 2, "Server 3 has not stored recent writes.");
+    }
+
+    #[test]
+    fn the_leader_is_not_stopped_while_the_others_lack_links() {
+        let hub = reporting(LEADS, 1, NEWEST, "1, 2, 3; no link: 2/3");
+        refused(&[&hub, FOLLOWS, FOLLOWS], 1, "there is no link between servers 2 and 3.");
+        assert!(verdict(&[&hub, FOLLOWS, FOLLOWS], 2).is_safe());
     }
 
     #[test]
@@ -403,7 +445,7 @@ mod tests {
                 let State::Serving(stats) = &mut answer.state else { unreachable!("it serves") };
                 stats.release = Some(release.to_owned());
             }
-            Verdict::new(answers, stopped - 1, NEWEST, BackupStatus::Age(600)).notes
+            decide(answers, stopped - 1, BackupStatus::Age(600)).notes
         };
         assert_eq!(releases(["0.2.0"; 3], 2).len(), 1, "only of the backup");
         let mixed = releases(["0.10.0", "0.9.1", "0.9.1"], 2);

@@ -13,7 +13,7 @@ use crate::service::ServiceFrame;
 use crate::silence::{DetachedSession, Silences, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 8;
+pub const VERSION: u16 = 9;
 /// First version in which urgent frames overtake [bulk](is_bulk) ones.
 pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which followers send receipts for entries that are not durable yet.

@@ -10,7 +10,8 @@ use crate::hello::{Hello, Myself, Purpose, Refusal, RefusalCode};
 pub fn check_compatibility(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     check_identity(me, them)?;
     let version = check_release(me, them)?;
-    if them.purpose != Purpose::Link && (me.from.cluster_id.is_none() || them.from.cluster_id.is_none()) {
+    let needs_cluster = matches!(them.purpose, Purpose::Snapshot | Purpose::Question);
+    if needs_cluster && (me.from.cluster_id.is_none() || them.from.cluster_id.is_none()) {
         return refuse(
             RefusalCode::Uninitialized,
             format!(

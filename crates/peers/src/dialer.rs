@@ -1,6 +1,6 @@
 //! Maintains the outbound link to one server: connects, sends the queued frames, and reconnects.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -14,9 +14,11 @@ use tokio::time::timeout;
 
 use crate::compatibility::check_compatibility;
 use crate::frame::FrameReader;
-use crate::handshake::{self, Answer, HandshakeError, HandshakeMessage};
+use crate::handshake::{self, Answer, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use crate::links::{LinkEnd, LinkQueue, LinkedPeer};
+use crate::offering::{self, Contact};
+use crate::offers::{Offer, Origin, REDIAL_INTERVAL, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
@@ -42,6 +44,7 @@ pub(crate) struct Dialer {
     known_good: Option<SocketAddr>,
     /// The node whose link was lost, until it is known whether its process has exited.
     missed: Option<u64>,
+    contact: Rc<Cell<Contact>>,
 }
 
 /// Outcome of a connection attempt.
@@ -59,6 +62,7 @@ enum Attempt {
 pub(crate) struct OutboundConnection {
     pub stream: Stream,
     pub address: SocketAddr,
+    route: Route,
     pub frames: FrameReader,
     pub hello: Hello,
     pub version: u16,
@@ -101,6 +105,8 @@ pub(crate) enum DialError {
     RefusedByUs { address: SocketAddr, refusal: Refusal },
     #[error("{address} did not have the ensemble's secret, which has now been sent to it")]
     SecretSent { address: SocketAddr },
+    #[error("server {0} accepts no connections, and has not offered one")]
+    NoOffer(ServerId),
 }
 
 impl Dialer {
@@ -118,11 +124,22 @@ impl Dialer {
             pause: Backoff::default(),
             known_good: None,
             missed: None,
+            contact: Rc::new(Cell::new(Contact::None)),
         }
     }
 
     /// Runs until it is aborted or the server stops.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        let (shared, target, contact) =
+            (Rc::clone(&self.shared), Rc::clone(&self.target), Rc::clone(&self.contact));
+        tokio::select! {
+            biased;
+            () = self.keep_linked() => {}
+            never = offering::run(&shared, &target, &contact) => match never {},
+        }
+    }
+
+    async fn keep_linked(mut self) {
         loop {
             let began = Instant::now();
             let pause = match self.attempt().await {
@@ -143,15 +160,10 @@ impl Dialer {
     }
 
     async fn attempt(&mut self) -> Attempt {
-        let mut connection = match self.dial().await {
+        let mut connection = match self.connect().await {
             Ok(connection) => connection,
             Err(DialError::SecretSent { .. }) => return Attempt::HandshakeOnly,
             Err(error) => {
-                if let DialError::RefusedByThem { refusal, .. } = &error
-                    && refusal.code == RefusalCode::OtherCluster
-                {
-                    self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id });
-                }
                 self.log_failure(&error);
                 return Attempt::Failed;
             }
@@ -166,7 +178,7 @@ impl Dialer {
         };
         let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if unborn || connection.hello.from.cluster_id.is_none() {
-            self.log_recovery();
+            self.log_success(connection.route);
             let OutboundConnection { hello, standing, .. } = connection;
             self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });
             return Attempt::HandshakeOnly;
@@ -176,7 +188,8 @@ impl Dialer {
 
     /// Sends until the link is lost.
     async fn link(&mut self, connection: OutboundConnection, macs: [Option<Mac>; 2]) -> Attempt {
-        let OutboundConnection { stream, address, hello, version, standing, wants_secret, .. } = connection;
+        let OutboundConnection { stream, address, route, hello, version, standing, wants_secret, .. } =
+            connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
         if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
             self.log_failure(&DialError::RefusedByUs { address, refusal });
@@ -185,12 +198,15 @@ impl Dialer {
         self.shared.membership.met(&hello);
         self.missed = None;
         let began = Instant::now();
-        self.log_recovery();
+        self.log_success(route);
         tracing::debug!(server = server_id.get(), %address, "peer connected");
         let link = OpenLink::new(&self.shared, server_id, node_id, version, wants_secret);
-        let mut linked = LinkedPeer { address, version, node_id, incarnation: hello.from.incarnation };
+        let mut linked = LinkedPeer { address, route, version, node_id, incarnation: hello.from.incarnation };
         self.shared.links.linked.lock().insert(server_id, linked);
         let is_proven = macs[0].is_some();
+        if route == Route::Offered {
+            self.shared.offers.linked(&hello.from, address.ip(), is_proven);
+        }
         let number = link.queue.number;
         self.shared.emit(PeerEvent::Up { hello, version, standing: standing.clone(), link: number });
         let end = tokio::select! {
@@ -198,11 +214,13 @@ impl Dialer {
             () = self.wait_for_shared_secret(), if !is_proven => None,
         };
         drop(link);
-        self.known_good = Some(linked.address);
+        // A server that has offered the connection refuses dials while it runs, too.
+        let was_dialed = linked.route == Route::Dialed;
+        self.known_good = was_dialed.then_some(linked.address);
         if let Some(LinkEnd::Stopped) = end {
             return Attempt::Stopped;
         }
-        self.missed = Some(node_id);
+        self.missed = was_dialed.then_some(node_id);
         if let Some(end) = end
             && self.shared.should_log(Subject::To(server_id), &format!("lost: {end}"))
         {
@@ -213,6 +231,7 @@ impl Dialer {
 
     /// Runs a link, and moves it to a new connection whenever one can be established while the current one is stalled.
     /// After an outage, TCP would wait for a retransmission timer that has grown to about the length of the outage.
+    /// A link also leaves an offered connection as soon as the server can be dialed.
     async fn send(
         &self,
         queue: &LinkQueue,
@@ -229,7 +248,8 @@ impl Dialer {
             let next = tokio::select! {
                 biased;
                 end = queue.run(stream.split(), macs) => return end,
-                next = queue.while_stalled(async || self.reconnect(peer.address).await) => next,
+                next = queue.while_stalled(async || self.reconnect(peer).await) => next,
+                next = self.redial(), if peer.route == Route::Offered => Some(next),
             };
             let Some(mut next) = next else { return LinkEnd::NotResumed };
             let from = &next.hello.from;
@@ -237,16 +257,22 @@ impl Dialer {
                 return LinkEnd::NotResumed;
             }
             let Ok(confirmed) = next.confirm().await else { return LinkEnd::NotResumed };
-            (stream, macs, peer.address) = (next.stream, confirmed, next.address);
+            if next.route != peer.route {
+                self.log_success(next.route);
+            }
+            (stream, macs, peer.address, peer.route) = (next.stream, confirmed, next.address, next.route);
             self.shared.links.linked.lock().insert(self.server_id, *peer);
-            tracing::debug!(server = self.server_id.get(), address = %peer.address, "replaced a stalled peer connection");
+            tracing::debug!(server = self.server_id.get(), address = %peer.address, "replaced a peer connection");
         }
     }
 
-    /// Dials until the server answers, at `address` or another. The peer keeps the current connection until the new one
-    /// is confirmed, so this can be cancelled. Returns `None` if the port at `address` is closed.
-    async fn reconnect(&self, address: SocketAddr) -> Option<OutboundConnection> {
-        let (shared, purpose) = (&self.shared, Purpose::Link);
+    /// Connects until the server answers, at the link's address or another. The peer keeps the current connection until
+    /// the new one is confirmed, so this can be cancelled. Returns `None` if the port that the link has dialed is closed.
+    async fn reconnect(&self, peer: &LinkedPeer) -> Option<OutboundConnection> {
+        let (shared, address, purpose) = (&self.shared, peer.address, Purpose::Link);
+        if peer.route == Route::Offered {
+            return Some(retry(async || use_next_offer(shared, self.server_id, purpose).await).await);
+        }
         let same =
             async || match connect_to(shared, self.server_id, address, AddressSource::Unverified, purpose)
                 .await
@@ -265,6 +291,19 @@ impl Dialer {
         }
     }
 
+    /// Waits until a server that offers connections answers at its address.
+    async fn redial(&self) -> OutboundConnection {
+        loop {
+            tokio::time::sleep(REDIAL_INTERVAL).await;
+            let target = self.target.borrow().clone();
+            let dialed = connect_to_any(&self.shared, &target, None, Purpose::Link).await;
+            self.record_dial(&dialed);
+            if let Ok(connection) = dialed {
+                return connection;
+            }
+        }
+    }
+
     /// Waits until the two servers share a secret. An older link is then re-established, because its frames have no
     /// MAC.
     async fn wait_for_shared_secret(&self) {
@@ -277,11 +316,38 @@ impl Dialer {
                 continue;
             }
             let target = self.target.borrow().clone();
-            let connection = connect_to_any(&self.shared, &target, None, Purpose::Link).await;
+            let connection = connect_like_link(&self.shared, &target, Purpose::Link).await;
             if connection.is_ok_and(|connection| connection.is_proven()) {
                 return;
             }
             tokio::time::sleep(pause.next()).await;
+        }
+    }
+
+    /// Dials the server. If that has just failed, uses a connection that the server offers before the dial ends.
+    async fn connect(&mut self) -> Result<OutboundConnection, DialError> {
+        let (shared, server_id) = (Rc::clone(&self.shared), self.server_id);
+        let dialed = tokio::select! {
+            biased;
+            offer = shared.offers.take(server_id), if shared.offers.has_failed_recently(server_id) => {
+                return use_offer(&shared, server_id, offer, Purpose::Link).await;
+            }
+            dialed = self.dial() => dialed,
+        };
+        self.record_dial(&dialed);
+        dialed
+    }
+
+    fn record_dial(&self, dialed: &Result<OutboundConnection, DialError>) {
+        self.contact.set(Contact::of(dialed));
+        match dialed {
+            Ok(_) | Err(DialError::SecretSent { .. }) => self.shared.offers.forget(self.server_id),
+            Err(error) if error.is_unreachable() => self.shared.offers.dial_failed(self.server_id),
+            // A refusal has no proof, so it counts only at the server's address, not on an offered connection.
+            Err(DialError::RefusedByThem { refusal, .. }) if refusal.code == RefusalCode::OtherCluster => {
+                self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id });
+            }
+            Err(_) => {}
         }
     }
 
@@ -330,10 +396,20 @@ impl Dialer {
         }
     }
 
-    /// Logs the recovery if a failure was logged.
-    fn log_recovery(&self) {
-        if self.shared.mark_resolved(Subject::To(self.server_id)) {
-            tracing::info!(server = self.server_id.get(), "peer is reachable");
+    /// Logs the use of an offered connection, or the recovery if a failure was logged.
+    fn log_success(&self, route: Route) {
+        let (server, subject) = (self.server_id.get(), Subject::To(self.server_id));
+        match route {
+            Route::Dialed if self.shared.mark_resolved(subject) => {
+                tracing::info!(server, "peer is reachable")
+            }
+            Route::Offered if self.shared.should_log(subject, "offered") => {
+                tracing::info!(
+                    server,
+                    "peer is running but cannot be dialed: using connections that it opens"
+                );
+            }
+            _ => {}
         }
     }
 }
@@ -390,6 +466,57 @@ impl DialError {
     fn is_refused_connection(&self) -> bool {
         matches!(self, DialError::Connect { error, .. } if error.kind() == io::ErrorKind::ConnectionRefused)
     }
+
+    /// True if the server was not found at its addresses. An offered connection must not bypass any other failure.
+    fn is_unreachable(&self) -> bool {
+        match self {
+            DialError::LookUp { .. } | DialError::NoAddress(_) | DialError::Connect { .. } => true,
+            // A port forwarder accepts connections whether or not the server does.
+            DialError::Handshake { error, .. } => matches!(
+                error,
+                HandshakeError::Closed
+                    | HandshakeError::Timeout
+                    | HandshakeError::TlsTimeout
+                    | HandshakeError::NotOstler
+            ),
+            DialError::RefusedByThem { refusal, .. } | DialError::RefusedByUs { refusal, .. } => {
+                matches!(refusal.code, RefusalCode::Itself | RefusalCode::OtherServer)
+            }
+            DialError::SecretSent { .. } | DialError::NoOffer(_) => false,
+        }
+    }
+}
+
+/// Uses an offered connection if the link to the server does, and otherwise dials.
+pub(crate) async fn connect_like_link(
+    shared: &Rc<Shared>,
+    target: &PeerTarget,
+    purpose: Purpose,
+) -> Result<OutboundConnection, DialError> {
+    let route = shared.links.linked.lock().get(&target.server_id).map(|linked| linked.route);
+    match route {
+        Some(Route::Offered) => use_next_offer(shared, target.server_id, purpose).await,
+        Some(Route::Dialed) | None => connect_to_any(shared, target, None, purpose).await,
+    }
+}
+
+/// Waits for a connection that the server offers, and performs the handshake.
+pub(crate) async fn use_next_offer(
+    shared: &Rc<Shared>,
+    server_id: ServerId,
+    purpose: Purpose,
+) -> Result<OutboundConnection, DialError> {
+    let offer = timeout(HANDSHAKE_TIMEOUT, shared.offers.take(server_id)).await;
+    use_offer(shared, server_id, offer.map_err(|_| DialError::NoOffer(server_id))?, purpose).await
+}
+
+async fn use_offer(
+    shared: &Rc<Shared>,
+    server_id: ServerId,
+    Offer { stream, origin }: Offer,
+    purpose: Purpose,
+) -> Result<OutboundConnection, DialError> {
+    greet(shared, server_id, stream, origin.address, AddressSource::Offered(origin), purpose).await
 }
 
 /// Tries all addresses of a server except `tried` until one answers.
@@ -418,6 +545,7 @@ pub(crate) async fn connect_to_any(
             AddressSource::Unverified
         };
         for address in found.addresses.into_iter().filter(|&address| Some(address) != tried) {
+            offering::check_listener(shared, target.server_id, address);
             match connect_to(shared, target.server_id, address, source, purpose).await {
                 Ok(connection) => return Ok(connection),
                 Err(error @ DialError::SecretSent { .. }) => return Err(error),
@@ -432,15 +560,17 @@ pub(crate) async fn connect_to_any(
 
 /// Source of an address, which determines whether the secret may be sent there.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum AddressSource {
+pub(crate) enum AddressSource {
     /// The address is in the membership.
     Membership,
     /// A former address, or one that the peer announced itself.
     Unverified,
+    /// The source of a connection that the peer has offered.
+    Offered(Origin),
 }
 
 /// Connects to `address` and performs the handshake, in which either side may refuse the other.
-pub async fn connect_to(
+pub(crate) async fn connect_to(
     shared: &Rc<Shared>,
     server_id: ServerId,
     address: SocketAddr,
@@ -450,9 +580,22 @@ pub async fn connect_to(
     let stream = socket::connect(address, shared.settings.connect_timeout)
         .await
         .map_err(|error| DialError::Connect { address, error })?;
+    let stream = tls::connect(shared.tls_handshaker.as_ref(), stream, address)
+        .await
+        .map_err(|error| DialError::Handshake { address, error })?;
+    greet(shared, server_id, stream, address, source, purpose).await
+}
+
+/// Performs the dialer's side of the handshake.
+async fn greet(
+    shared: &Rc<Shared>,
+    server_id: ServerId,
+    mut stream: Stream,
+    address: SocketAddr,
+    source: AddressSource,
+    purpose: Purpose,
+) -> Result<OutboundConnection, DialError> {
     let handshake_error = |error| DialError::Handshake { address, error };
-    let mut stream =
-        tls::connect(shared.tls_handshaker.as_ref(), stream, address).await.map_err(handshake_error)?;
     let refuse = |refusal| DialError::RefusedByUs { address, refusal };
     certificate::check(shared, &stream, address, server_id).await.map_err(refuse)?;
     let mine = shared.hello(server_id, purpose);
@@ -478,11 +621,17 @@ pub async fn connect_to(
     let common = shown.as_ref().and_then(|shown| shown.in_answer(&sent, &payload, &secrets));
     let transcript = Transcript::new(&sent, &payload);
     let wanted = shown.as_ref().and_then(|shown| shown.wants);
+    let (route, may_confirm_secret, may_receive_secret) = match source {
+        AddressSource::Offered(origin) => {
+            (Route::Offered, origin.identifies_host(), origin.may_receive_secret(shared, &hello.from))
+        }
+        _ => (Route::Dialed, true, source == AddressSource::Membership),
+    };
     if let Some(secret) = common {
-        shared.confirmed(secret, hello.from.cluster_id);
-    } else if source == AddressSource::Membership
-        && let Some((key, secret)) = wanted.zip(shared.trust.secret_to_deliver())
-    {
+        if may_confirm_secret {
+            shared.confirmed(secret, hello.from.cluster_id);
+        }
+    } else if may_receive_secret && let Some((key, secret)) = wanted.zip(shared.trust.secret_to_deliver()) {
         let message =
             transcript.encrypt_secret(&secret, key).map_err(|error| handshake_error(error.into()))?;
         handshake::confirm(&mut stream, &message).await.map_err(handshake_error)?;
@@ -497,6 +646,7 @@ pub async fn connect_to(
     Ok(OutboundConnection {
         stream,
         address,
+        route,
         frames,
         hello,
         version,
@@ -585,8 +735,13 @@ mod tests {
     async fn a_link_that_ends_leaves_no_trace() {
         let (shared, _events) = super::super::tests::shared();
         let link = OpenLink::new(&shared, 2.into(), 7, 1, true);
-        let linked =
-            LinkedPeer { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
+        let linked = LinkedPeer {
+            address: ([127, 0, 0, 1], 1).into(),
+            route: Route::Dialed,
+            version: 1,
+            node_id: 7,
+            incarnation: 1,
+        };
         shared.links.linked.lock().insert(2.into(), linked);
         assert_eq!(shared.open_links.get(), 1);
         drop(link);

@@ -48,6 +48,11 @@ pub enum PeerEvent {
     Elsewhere { server_id: ServerId, cluster_id: u64 },
     /// The server at the address of `server_id` belongs to another cluster. Repeats with each attempt to dial it.
     OtherCluster { server_id: ServerId },
+    /// A peer cannot dial this server, which therefore cannot receive the secret. Repeats twice a second.
+    Unreachable {
+        /// The cause and the remedy.
+        reason: String,
+    },
     /// Frames were received.
     Frames {
         server_id: ServerId,

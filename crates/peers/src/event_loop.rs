@@ -128,6 +128,8 @@ impl Dialers {
         for (server_id, dialing) in before {
             dialing.task.abort();
             self.shared.dialer_wakers.borrow_mut().remove(&server_id);
+            self.shared.offers.forget(server_id);
+            self.shared.links.set_one_way(server_id, false);
         }
     }
 

@@ -197,6 +197,11 @@ impl Peers {
         self.links.linked.lock().keys().copied().collect()
     }
 
+    /// The servers that this one can dial, but that can neither dial it nor use the connections that it offers.
+    pub fn one_way(&self) -> Vec<ServerId> {
+        self.links.one_way.lock().iter().copied().collect()
+    }
+
     /// Returns the counter of snapshots sent to other servers.
     pub fn snapshots_sent(&self) -> Arc<AtomicU64> {
         self.links.snapshots_sent.clone()

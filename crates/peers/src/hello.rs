@@ -89,6 +89,8 @@ pub enum Purpose {
     Snapshot,
     /// One request from the dialing server, and its response.
     Question,
+    /// An unused connection, on which the accepting server later sends a Hello as if it had dialed.
+    Offer,
 }
 
 /// The handshake message in which a server identifies itself.
@@ -135,6 +137,8 @@ pub enum RefusalCode {
     Unproven,
     /// The connection should be encrypted, or has the certificate of another server.
     Tls,
+    /// A server lacks the secret, and cannot be dialed to receive it.
+    Unreachable,
     /// A code that this release does not know.
     Other(u8),
 }
@@ -193,6 +197,7 @@ impl RefusalCode {
             RefusalCode::Uninitialized => 11,
             RefusalCode::Unproven => 12,
             RefusalCode::Tls => 13,
+            RefusalCode::Unreachable => 14,
             RefusalCode::Other(byte) => byte,
         }
     }
@@ -212,6 +217,7 @@ impl RefusalCode {
             11 => RefusalCode::Uninitialized,
             12 => RefusalCode::Unproven,
             13 => RefusalCode::Tls,
+            14 => RefusalCode::Unreachable,
             other => RefusalCode::Other(other),
         }
     }
@@ -265,6 +271,7 @@ fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&PeerSta
         Purpose::Link => 1,
         Purpose::Snapshot => 2,
         Purpose::Question => 3,
+        Purpose::Offer => 4,
     };
     let (standing, about) = match standing {
         None => (0, 0),
@@ -336,6 +343,7 @@ fn decode_hello(answer: bool, bytes: &[u8]) -> Result<(Greeting, usize), BadGree
         1 => Purpose::Link,
         2 => Purpose::Snapshot,
         3 => Purpose::Question,
+        4 => Purpose::Offer,
         _ => return Err(BadGreeting("its purpose is unknown")),
     };
     let (software, texts) = text(texts, half(56), MAX_SOFTWARE_BYTES)?;
@@ -447,6 +455,7 @@ mod tests {
             Greeting::Hello(hello()),
             Greeting::Hello(Hello { purpose: Purpose::Snapshot, ..hello() }),
             Greeting::Hello(Hello { purpose: Purpose::Question, ..hello() }),
+            Greeting::Hello(Hello { purpose: Purpose::Offer, ..hello() }),
             Greeting::Answer { hello: unborn, version: 1, standing: PeerStatus::Uninitialized },
             Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Member },
             Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Unknown },

@@ -10,6 +10,7 @@ use tokio::task::AbortHandle;
 use crate::hello::{Hello, Myself, Refusal, RefusalCode};
 use crate::link_reader::Inbox;
 use crate::links::LinkedPeer;
+use crate::offers::Route;
 
 /// The inbound links, at most one per server id.
 #[derive(Default)]
@@ -26,6 +27,7 @@ struct InboundLink {
     node_id: u64,
     incarnation: u64,
     address: SocketAddr,
+    route: Route,
     is_proven: bool,
     /// Aborts the task that reads the link.
     task: AbortHandle,
@@ -37,6 +39,11 @@ impl InboundLinks {
     /// The server id and node id of each link.
     pub fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
         self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
+    }
+
+    /// Whether the server has a link on a connection that it has dialed.
+    pub(crate) fn has_dialed(&self, server_id: ServerId) -> bool {
+        self.by_server.get(&server_id).is_some_and(|link| link.route == Route::Dialed)
     }
 
     /// The number of the link from this process, if it has one that is authenticated as `is_proven` says.
@@ -83,14 +90,14 @@ impl InboundLinks {
     pub(crate) fn register(
         &mut self,
         hello: &Hello,
-        address: SocketAddr,
+        (address, route): (SocketAddr, Route),
         is_proven: bool,
         task: AbortHandle,
     ) -> u64 {
         self.counter += 1;
         let (number, from) = (self.counter, &hello.from);
         let Myself { node_id, incarnation, .. } = *from;
-        let incoming = InboundLink { node_id, incarnation, address, is_proven, task, number };
+        let incoming = InboundLink { node_id, incarnation, address, route, is_proven, task, number };
         if let Some(before) = self.by_server.insert(from.server_id, incoming) {
             before.task.abort();
             if before.incarnation != from.incarnation {

@@ -17,11 +17,12 @@ use crate::frame::{BadLinkFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use crate::link_reader::LinkReader;
+use crate::offers::{self, OFFER_VERSION, Offer, Origin, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::request_connection::RequestConnection;
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
+use crate::{PeerEvent, PeerStatus, certificate, offering, request, snapshot_transfer, tls};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
@@ -100,6 +101,8 @@ struct InboundPeer {
     is_trusted: bool,
     /// The MACs for the peer's frames and for ours.
     macs: [Option<Mac>; 2],
+    /// Set if the connection is an offer that this server takes.
+    offer: Option<Origin>,
 }
 
 /// Handles one inbound connection.
@@ -110,7 +113,33 @@ async fn receive(
     pending_handshake: PendingHandshake,
 ) {
     let mut frames = FrameReader::new(MAX_GREETING_BYTES);
-    let (mut stream, peer) = match accept_peer(&shared, stream, &mut frames, address).await {
+    let accepted = match tls::accept(shared.tls_handshaker.as_ref(), stream).await {
+        Ok(stream) => accept_peer(&shared, stream, &mut frames, address).await,
+        Err(error) => Err(error),
+    };
+    drop(pending_handshake);
+    serve(shared, accepted, frames, (address, Route::Dialed)).await;
+}
+
+/// Handles a connection that this server has offered. `frames` holds the start of the peer's Hello.
+pub(crate) async fn receive_offered(
+    shared: Rc<Shared>,
+    stream: Stream,
+    mut frames: FrameReader,
+    address: SocketAddr,
+) {
+    let accepted = accept_peer(&shared, stream, &mut frames, address).await;
+    serve(shared, accepted, frames, (address, Route::Offered)).await;
+}
+
+/// Serves the purpose of a connection after its handshake.
+async fn serve(
+    shared: Rc<Shared>,
+    accepted: Result<Option<(Stream, InboundPeer)>, HandshakeError>,
+    mut frames: FrameReader,
+    (address, route): (SocketAddr, Route),
+) {
+    let (mut stream, peer) = match accepted {
         Ok(Some(met)) => met,
         Ok(None) => return,
         // Closed without a message: a port probe, or a server that is exiting.
@@ -122,14 +151,17 @@ async fn receive(
             return;
         }
     };
-    drop(pending_handshake);
-    let InboundPeer { hello, version, we_are_initialized, is_trusted, macs: [theirs, ours] } = peer;
+    let InboundPeer { hello, version, we_are_initialized, is_trusted, macs: [theirs, ours], offer } = peer;
     if admit(&shared, &hello).is_err() {
         // Another connection won the race. The peer receives the refusal when it retries.
         return;
     }
     let server_id = hello.from.server_id;
     let peer_is_initialized = hello.from.cluster_id.is_some();
+    if let Some(origin) = offer.filter(|_| route == Route::Dialed) {
+        shared.offers.put(server_id, Offer { stream, origin });
+        return;
+    }
     if peer_is_initialized {
         // The peer is up and may have information for an uninitialized server, so dial it without backoff.
         shared.wake_dialer(server_id);
@@ -144,8 +176,10 @@ async fn receive(
         Purpose::Link => {
             let reader =
                 LinkReader { stream, frames, mac: ours, version, server_id, node_id: hello.from.node_id };
-            receive_frames(shared, reader, address, hello).await;
+            receive_frames(shared, reader, (address, route), hello).await;
         }
+        // An offer on an offered connection has no use.
+        Purpose::Offer => {}
         Purpose::Snapshot => {
             let Ok(_sending) = Arc::clone(&shared.sending).try_acquire_owned() else {
                 // The peer retries.
@@ -168,14 +202,13 @@ fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     shared.connected.borrow().admit(hello, shared.links.linked.lock().get(&hello.from.server_id))
 }
 
-/// Performs the TLS handshake, if any, and the peer handshake. Returns `None` if the connection must be closed.
+/// Performs the peer handshake. Returns `None` if the connection must be closed.
 async fn accept_peer(
     shared: &Shared,
-    stream: TcpStream,
+    mut stream: Stream,
     frames: &mut FrameReader,
     address: SocketAddr,
 ) -> Result<Option<(Stream, InboundPeer)>, HandshakeError> {
-    let mut stream = tls::accept(shared.tls_handshaker.as_ref(), stream).await?;
     let peer = accept_handshake(shared, &mut stream, frames, address).await?;
     Ok(peer.map(|peer| (stream, peer)))
 }
@@ -192,9 +225,19 @@ async fn accept_handshake(
     let secrets = shared.trust.secrets();
     let common = shown.as_ref().and_then(|shown| shown.in_hello(&payload, &secrets));
     let secured = certificate::check(shared, stream, address, hello.from.server_id).await;
+    let is_wanted = hello.purpose == Purpose::Offer && shared.offers.are_wanted(hello.from.server_id);
+    let offer = is_wanted.then(|| Origin::of(shared, stream, address, hello.from.server_id));
+    let lacks_secret = shown.as_ref().is_some_and(|shown| !shown.has_secret());
     let checked = secured.and_then(|()| check_compatibility(&mine, &hello)).and_then(|version| {
-        if common.is_none() {
-            shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?;
+        match offer {
+            // The only use of such an offer is to deliver the secret.
+            Some(origin) if lacks_secret && shared.trust.secret_to_deliver().is_some() => {
+                if !origin.may_receive_secret(shared, &hello.from) {
+                    return Err(offers::secret_refusal(hello.from.server_id));
+                }
+            }
+            _ if common.is_none() => shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?,
+            _ => {}
         }
         let standing = shared.standing(&hello)?;
         admit(shared, &hello)?;
@@ -249,7 +292,15 @@ async fn accept_handshake(
     if has_left || shared.identity() != identity {
         return Ok(None);
     }
-    Ok(Some(InboundPeer { hello, version, we_are_initialized, is_trusted, macs }))
+    let offer = offer.filter(|origin| match shared.trust.is_required() {
+        true => common.is_some() || lacks_secret && origin.may_receive_secret(shared, &hello.from),
+        // An uninitialized server joins the cluster that answers its Hello.
+        false => we_are_initialized || origin.identifies_host(),
+    });
+    if hello.purpose == Purpose::Offer && (offer.is_none() || version < OFFER_VERSION) {
+        return Ok(None);
+    }
+    Ok(Some(InboundPeer { hello, version, we_are_initialized, is_trusted, macs, offer }))
 }
 
 /// Logs a refusal and sends it to the peer.
@@ -268,10 +319,18 @@ async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello
 async fn receive_frames(
     shared: Rc<Shared>,
     mut reader: LinkReader<Stream>,
-    address: SocketAddr,
+    (address, route): (SocketAddr, Route),
     hello: Hello,
 ) {
     let server_id = hello.from.server_id;
+    if route == Route::Offered && shared.should_log(Subject::Offer(server_id), "used") {
+        tracing::warn!(
+            server = server_id.get(),
+            "server {server_id} cannot connect to this server, and uses connections that this server opens; unless \
+             that is intended, {}",
+            offering::REMEDY
+        );
+    }
     let (is_proven, is_resumable) = (reader.frames.is_marked(), reader.version >= FRAGMENTS_VERSION);
     if is_resumable {
         socket::tune_resumable(&reader.stream);
@@ -299,7 +358,8 @@ async fn receive_frames(
             }
         }
     });
-    let number = shared.connected.borrow_mut().register(&hello, address, is_proven, task.abort_handle());
+    let number =
+        shared.connected.borrow_mut().register(&hello, (address, route), is_proven, task.abort_handle());
     if shared.mark_resolved(Subject::From(server_id)) {
         tracing::info!(server = server_id.get(), %address, "peer connections are accepted again");
     }
@@ -329,7 +389,7 @@ mod tests {
         for (id, task) in (1..).zip(&tasks) {
             connected.register(
                 &crate::testing::hello(id, ""),
-                ([127, 0, 0, 1], 1).into(),
+                (([127, 0, 0, 1], 1).into(), Route::Dialed),
                 id > 1,
                 task.clone(),
             );
@@ -351,7 +411,12 @@ mod tests {
             shared.unauthenticated_grace = unauthenticated_grace;
             let (shared, link) = (Rc::new(shared), tokio::spawn(std::future::pending::<()>()));
             let (hello, address) = (crate::testing::hello(2, ""), ([127, 0, 0, 1], 1).into());
-            shared.connected.borrow_mut().register(&hello, address, false, link.abort_handle());
+            shared.connected.borrow_mut().register(
+                &hello,
+                (address, Route::Dialed),
+                false,
+                link.abort_handle(),
+            );
             shared.has_agreed();
             link
         };

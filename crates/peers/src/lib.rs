@@ -11,6 +11,7 @@
 //! * An uninitialized server, which has no cluster, exchanges only handshakes ([`PeerEvent::Heard`]) and no frames.
 //! * [`Peers::fetch_snapshot`] copies a snapshot file from another server, and [`Peers::ask`] sends a request, each on
 //!   a separate connection.
+//! * A server that cannot be dialed offers connections, which its peers use as if they had dialed them.
 //!
 //! One thread, "ostler-peers", does all I/O, except that a sending thread writes short frames to the socket itself. The
 //! thread never waits for a disk, and users of the handle do not wait for the thread.
@@ -31,6 +32,8 @@ mod link_reader;
 mod links;
 mod listeners;
 mod membership;
+mod offering;
+mod offers;
 mod proof;
 mod reassembly;
 mod reply_checks;

@@ -5,7 +5,7 @@
 //! task. Each link has one [`LinkWriter`], and only its holder writes, so frames stay in order and no lock is held during a
 //! system call.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError, header_of_kind};
 use crate::link_frame::{ACKNOWLEDGED, BUSY};
+use crate::offers::Route;
 use crate::proof::Mac;
 use crate::reply_checks::ReplyChecks;
 use crate::send_queue::{Batch, SendQueue};
@@ -59,6 +60,8 @@ pub(crate) struct Links {
     queue_bytes: usize,
     /// The peer of each outbound link.
     pub linked: Mutex<BTreeMap<ServerId, LinkedPeer>>,
+    /// See [`Peers::one_way`](crate::Peers::one_way).
+    pub one_way: Mutex<BTreeSet<ServerId>>,
     /// Number of snapshots sent to other servers.
     pub snapshots_sent: Arc<AtomicU64>,
 }
@@ -67,6 +70,7 @@ pub(crate) struct Links {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LinkedPeer {
     pub address: SocketAddr,
+    pub route: Route,
     /// The negotiated protocol version.
     pub version: u16,
     /// The node and the process that answered at this address.
@@ -144,6 +148,7 @@ impl Links {
             opened: AtomicU64::new(0),
             queue_bytes,
             linked: Mutex::default(),
+            one_way: Mutex::default(),
             snapshots_sent: Arc::default(),
         }
     }
@@ -183,6 +188,14 @@ impl Links {
         match open.filter(|open| link.is_none_or(|number| number == open.number)) {
             Some(open) => open.send(frames, delivery),
             None => Sent::NoLink,
+        }
+    }
+
+    pub fn set_one_way(&self, server_id: ServerId, is_one_way: bool) {
+        if is_one_way {
+            self.one_way.lock().insert(server_id);
+        } else {
+            self.one_way.lock().remove(&server_id);
         }
     }
 

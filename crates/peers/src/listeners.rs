@@ -37,6 +37,10 @@ impl Listeners {
     pub fn new(shared: Rc<Shared>, listeners: Vec<std::net::TcpListener>) -> Listeners {
         let open = Rc::new(OpenPorts { shared, ports: RefCell::default() });
         listeners.into_iter().for_each(|listener| open.add(listener));
+        let addresses: Vec<_> = open.ports.borrow().iter().map(|&(address, _)| address).collect();
+        if addresses.iter().all(|address| address.ip().to_canonical().is_loopback()) {
+            open.shared.loopback_listener.set(addresses.first().copied());
+        }
         Listeners { open, opening: None }
     }
 

@@ -23,10 +23,11 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::dialer::{AddressSource, connect_to};
+use crate::dialer::{AddressSource, connect_to, use_next_offer};
 use crate::frame::ReadError;
 use crate::hello::{Myself, Purpose};
 use crate::links::LinkedPeer;
+use crate::offers::Route;
 use crate::request_connection::RequestConnection;
 use crate::shared::Shared;
 
@@ -139,7 +140,7 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
     }
     let _permit = shared.asking.acquire().await.expect("the semaphore is never closed");
     let linked = shared.links.linked.lock().get(&server_id).copied();
-    let LinkedPeer { address, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
+    let LinkedPeer { address, route, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
     if version < REQUEST_VERSION {
         return Err(AskError::Older(server_id));
     }
@@ -153,8 +154,12 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
     let (mut connection, mut part) = match started {
         Some(started) => started,
         None => {
-            let dialed =
-                connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await;
+            let dialed = match route {
+                Route::Dialed => {
+                    connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await
+                }
+                Route::Offered => use_next_offer(shared, server_id, Purpose::Question).await,
+            };
             let mut dialed = dialed.map_err(|error| failed(&error))?;
             let [mac, theirs] = dialed.confirm().await.map_err(|error| failed(&error))?;
             dialed.frames.expect(theirs);

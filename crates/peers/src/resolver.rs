@@ -69,6 +69,12 @@ impl Resolver {
         Ok(known.borrow().clone())
     }
 
+    /// Returns the addresses of `name` without a lookup, if they are current.
+    pub fn current(&self, name: &PeerAddress) -> Vec<SocketAddr> {
+        let known = self.known.borrow().get(name).map(|known| known.borrow().clone());
+        known.filter(Resolved::is_current).map(|known| known.addresses).unwrap_or_default()
+    }
+
     /// Forgets the names that are not `wanted`.
     pub fn keep(&self, wanted: impl Fn(&PeerAddress) -> bool) {
         self.known.borrow_mut().retain(|name, _| wanted(name));
@@ -92,6 +98,7 @@ mod tests {
                 assert_eq!(resolver.resolve(&name, ready(Ok(at(host)))).await.unwrap().addresses, at(host));
                 let stale = resolver.resolve(&name, failure()).await.unwrap();
                 assert!(stale.addresses == at(host) && !stale.is_current());
+                assert_eq!(resolver.current(&name), []);
             }
             assert_eq!(resolver.resolve(&name, pending()).await.unwrap().addresses, at(2));
             resolver.keep(|_| false);

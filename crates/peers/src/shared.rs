@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
+use crate::offers::Offers;
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
 use crate::secret::Secret;
@@ -46,6 +48,8 @@ pub(crate) enum Subject {
     Snapshot(ServerId),
     /// The certificate of a server.
     Certificate(ServerId),
+    /// Connections offered to a server.
+    Offer(ServerId),
     /// The local listener.
     Listener,
 }
@@ -67,6 +71,9 @@ pub struct Shared {
     pub(crate) resolver: Resolver,
     pub links: Arc<Links>,
     pub connected: RefCell<InboundLinks>,
+    pub(crate) offers: Offers,
+    /// The address of a listener if all are on loopback, until that has been logged.
+    pub(crate) loopback_listener: Cell<Option<SocketAddr>>,
     /// [`UNAUTHENTICATED_GRACE`], except in tests.
     pub(crate) unauthenticated_grace: Duration,
     log_throttle: RefCell<LogThrottle<Subject>>,
@@ -113,6 +120,8 @@ impl Shared {
             resolver: Resolver::default(),
             links,
             connected: RefCell::default(),
+            offers: Offers::default(),
+            loopback_listener: Cell::new(None),
             unauthenticated_grace: UNAUTHENTICATED_GRACE,
             log_throttle: RefCell::default(),
             dialer_wakers: RefCell::default(),

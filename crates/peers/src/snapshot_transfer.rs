@@ -35,7 +35,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::dialer::connect_to_any;
+use crate::dialer::connect_like_link;
 use crate::frame::{FrameReader, ReadError, write_frame};
 use crate::hello::Purpose;
 use crate::link_frame::ACKNOWLEDGED;
@@ -327,7 +327,7 @@ struct Download {
 async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Download) -> Result<(), AttemptError> {
     let again = |error: &dyn std::fmt::Display| AttemptError::Retry(error.to_string());
     let mut connection =
-        connect_to_any(shared, target, None, Purpose::Snapshot).await.map_err(|error| again(&error))?;
+        connect_like_link(shared, target, Purpose::Snapshot).await.map_err(|error| again(&error))?;
     if connection.hello.from.node_id != received.node_id {
         return Err(AttemptError::Failed(FetchError::OtherNode { found: connection.hello.from.node_id }));
     }

@@ -38,7 +38,7 @@ const SHOWN_TO: &str = "other servers";
 #[derive(Debug)]
 pub struct PeerTls {
     /// This server connects with TLS.
-    connects: bool,
+    pub(crate) connects: bool,
     /// This server also accepts plaintext.
     pub(crate) accepts_plaintext: bool,
     /// Set if every peer needs a valid certificate.

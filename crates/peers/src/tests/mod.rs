@@ -2,6 +2,7 @@
 
 mod faults;
 mod links;
+mod offers;
 mod refusals;
 mod requests;
 mod secrets;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::super::frame::{FRAME_HEADER, frame_header};
 use super::super::hello::{Greeting, MAGIC};
+use super::offers::ClosedPort;
 use super::*;
 
 /// The members of an ensemble, as each of them knows them.
@@ -20,6 +21,15 @@ struct Known {
 impl KnownServers for Known {
     fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
         Ok(PeerStatus::Member)
+    }
+
+    fn homes(&self, server_id: ServerId) -> Vec<PeerAddress> {
+        let members = self.members.0.lock().unwrap();
+        members
+            .iter()
+            .filter(|member| member.server_id == server_id)
+            .flat_map(|member| member.addresses.clone())
+            .collect()
     }
 
     fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
@@ -279,12 +289,7 @@ fn an_empty_server_gets_the_secret_even_if_the_old_one_was_never_seen_to_exit() 
     let empty = Myself { cluster_id: None, node_id: 0xee, ..myself(2) };
     let two = ensemble.start_on(port_stays_open, &[], PROTOCOL, empty);
     two.peers.set_targets(vec![one.target()]);
-    one.wait("proof of the empty server", |event| match event {
-        PeerEvent::Heard { hello, is_trusted: true, .. } => {
-            Some(hello.from.node_id).filter(|&node| node == 0xee)
-        }
-        _ => None,
-    });
+    wait_proof(&mut one, 0xee);
 }
 
 #[test]
@@ -314,4 +319,66 @@ fn an_empty_server_beside_an_old_ensemble_takes_the_secret_of_the_one_that_it_jo
     third.peers.set_myself(of_new(3));
     third.wait_up(1);
     assert_eq!(old.secret(3), new_secret);
+}
+
+/// Waits until an uninitialized server with this node id has proven the secret to `server`.
+fn wait_proof(server: &mut Server, node_id: u64) {
+    server.wait("proof of the empty server", |event| {
+        matches!(event, PeerEvent::Heard { hello, is_trusted: true, .. } if hello.from.node_id == node_id)
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_server_that_only_dials_generates_or_receives_the_secret_and_gets_it_again_after_losing_its_disk() {
+    for (hidden_id, other_id) in [(1, 2), (2, 1)] {
+        let (ensemble, port) = (Ensemble::new(), ClosedPort::new());
+        let [hidden, mut other] = [hidden_id, other_id].map(|id| ensemble.start(id, &[]));
+        let mut members = vec![port.target(hidden_id), other.target()];
+        members.sort_by_key(|member| member.server_id);
+        *ensemble.members.0.lock().unwrap() = members;
+        port.hide(&hidden, &other);
+        assert_eq!(ensemble.secret(1), ensemble.secret(2));
+        if hidden_id == 2 {
+            // The link that predates the secret, and its replacement.
+            (0..2).for_each(|_| drop(other.wait_up(2)));
+            drop(hidden);
+            std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
+            let empty = ensemble.start_as(
+                &[],
+                PROTOCOL,
+                Myself { cluster_id: None, node_id: 0xee, incarnation: 9, ..myself(2) },
+            );
+            empty.peers.set_targets(vec![other.target()]);
+            wait_proof(&mut other, 0xee);
+        }
+    }
+}
+
+#[test]
+fn an_offer_in_the_name_of_a_server_that_used_to_be_dialed_gets_no_secret_but_a_remedy() {
+    let (ensemble, port) = (Ensemble::new(), ClosedPort::new());
+    let [mut one, two] = [1, 2].map(|id| ensemble.start(id, &[]));
+    ensemble.join(&[&one, &two]);
+    ensemble.secret(2);
+    drop(two);
+    std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
+    ensemble.members.0.lock().unwrap()[1] = port.target(2);
+    let empty = Myself { cluster_id: None, node_id: 0xee, incarnation: 9, ..myself(2) };
+    let mut two = ensemble.start_as(&[], PROTOCOL, empty.clone());
+    port.hide(&two, &one);
+    let reason = two.wait("the refusal", |event| match event {
+        PeerEvent::Unreachable { reason } => Some(reason.clone()),
+        _ => None,
+    });
+    assert!(reason.contains("the first word of another server's dataDir/ostler/quorum-secret"), "{reason}");
+    assert!(two.peers.secrets().authenticate(b"").is_empty());
+    drop(two);
+    let secret = ensemble.secret(1);
+    let two =
+        ensemble.start_as(&[secret.split(' ').next().unwrap()], PROTOCOL, Myself { node_id: 0xef, ..empty });
+    two.peers.set_targets(vec![one.target()]);
+    wait_proof(&mut one, 0xef);
+    let is_trusted = |event: &PeerEvent| matches!(event, PeerEvent::Heard { hello, is_trusted: true, .. } if hello.from.node_id == 0xee);
+    assert!(!one.passed.iter().any(is_trusted));
 }

@@ -32,6 +32,10 @@ impl KnownServers for At {
     fn homes(&self, _: ServerId) -> Vec<PeerAddress> {
         vec![PeerAddress { host: self.0.to_owned(), port: 1 }]
     }
+
+    fn is_home(&self, _: ServerId, address: &PeerAddress) -> bool {
+        address.port == 1
+    }
 }
 
 impl Files {
@@ -287,4 +291,27 @@ fn host_names_are_enforced_only_if_configured() {
         assert_eq!(log.count("it would be refused") > 0, check == NameCheck::Told);
     }
     assert_eq!(log.count("refuses"), 0, "{}", log.text());
+}
+
+#[test]
+fn a_server_that_only_dials_is_linked_with_tls_and_gets_the_secret_for_its_certificate() {
+    let (files, port) = (Files::new(), super::offers::ClosedPort::new());
+    let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), NameCheck::Required);
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    Secret::random().unwrap().store(directories[0].path()).unwrap();
+    let [mut one, mut two] = [1, 2].map(|id| {
+        let directory = Some(directories[usize::from(id) - 1].path().to_owned());
+        let settings = PeerSettings {
+            tls: PeerTls::load(&security, Arc::default()).unwrap(),
+            secrets: Secrets { configured: Vec::new(), directory },
+            ..PeerSettings::default()
+        };
+        Server::asking(settings, myself(id), Arc::new(At("127.0.0.1")))
+    });
+    port.hide(&two, &one);
+    one.wait_up(2);
+    two.wait_up(1);
+    assert_eq!(one.send(&two, b"to two"), Sent::Queued);
+    assert_eq!(two.wait_frames(1, 1), ["to two"]);
+    assert_eq!(two.peers.secrets().authenticate(b""), one.peers.secrets().authenticate(b""));
 }

@@ -22,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_DELAY: Duration = Duration::from_secs(1);
 /// Interval at which an unchanged reason is logged again.
 const LOG_REPEAT: Duration = Duration::from_secs(60);
+/// Time for which a [`PeerEvent::Unreachable`] is the reason for waiting: several of its repetitions.
+const UNREACHABLE_FOR: Duration = Duration::from_secs(3);
 
 /// Announces this server to its peers until it has bootstrapped or joined a cluster. `events` carries only peer events.
 /// The reason for waiting is logged and stored in `waits_for`. `announce` replaces the text sent to peers, which is
@@ -41,6 +43,7 @@ pub fn wait(
     let mut discovery = Discovery::new(me, config.servers.clone(), past.clone(), clock::now());
     let mut reason = WaitReason::log_first(discovery.reason());
     let (mut polled_at, mut announced) = (Instant::now(), String::new());
+    let mut unreachable = None;
     loop {
         waits_for.lock().clone_from(&reason.text);
         let joined = match events.recv_timeout(POLL_INTERVAL) {
@@ -48,6 +51,10 @@ pub fn wait(
                 // Only a cluster member can report this server's status.
                 let standing = standing.filter(|standing| *standing != PeerStatus::Uninitialized);
                 discovery.handle_announcement(caller(hello), standing, clock::now())
+            }
+            Ok(CoreEvent::Peer(PeerEvent::Unreachable { reason })) => {
+                unreachable = Some((reason, Instant::now()));
+                None
             }
             Ok(_) | Err(RecvTimeoutError::Timeout) => None,
             Err(error @ RecvTimeoutError::Disconnected) => return Err(error),
@@ -72,7 +79,8 @@ pub fn wait(
             }
             return Ok(Some(outcome));
         }
-        reason.update(discovery.reason(), Instant::now());
+        let cause = unreachable.as_ref().filter(|(_, at)| at.elapsed() < UNREACHABLE_FOR);
+        reason.update(cause.map_or_else(|| discovery.reason(), |(text, _)| text.clone()), Instant::now());
     }
 }
 

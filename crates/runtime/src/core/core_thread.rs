@@ -419,6 +419,8 @@ impl CoreThread {
                 self.rejoin.is_elsewhere(server_id, cluster_id, &self.core.status());
             }
             PeerEvent::OtherCluster { server_id } => self.core.peer_in_other_cluster(server_id, now),
+            // The transport logs it, and `Peers::one_way` reports it.
+            PeerEvent::Unreachable { .. } => {}
             PeerEvent::Frames { server_id, node_id, frames, credit } => {
                 let node = NodeId(node_id);
                 self.servers.insert(node, server_id);

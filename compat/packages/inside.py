@@ -35,8 +35,8 @@ DATA = Path("/var/lib/ostler")
 CONFIGURATION = Path("/etc/ostler/zoo.cfg")
 
 
-def enter_copy(made: Path, debian: Path, room: Path) -> None:
-    """Makes the copy below an empty directory, and goes there."""
+def make_copy(made: Path, debian: Path, room: Path) -> Path:
+    """Makes the copy below an empty directory, and returns its root."""
     shell(f"mount -t tmpfs -o mode=755 none {room}")
     root, changes, work = (room / name for name in ("root", "changes", "work"))
     for directory in (root, changes, work):
@@ -49,14 +49,12 @@ def enter_copy(made: Path, debian: Path, room: Path) -> None:
     Path(stand_in).unlink(missing_ok=True)
     shutil.copy(HERE / "systemctl", stand_in)
     Path(stand_in).chmod(0o755)
-    os.chroot(root)
-    os.chdir("/")
     # What says that systemd runs, and what keeps packages from starting anything.
-    Path("/run/systemd/system").mkdir(parents=True)
-    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)
+    (root / "run/systemd/system").mkdir(parents=True)
+    (root / "usr/sbin/policy-rc.d").unlink(missing_ok=True)
     # Nobody looks for manual pages here: each installation would read all of them.
-    Path("/var/lib/man-db/auto-update").unlink(missing_ok=True)
-    shell("ip link set lo up")
+    (root / "var/lib/man-db/auto-update").unlink(missing_ok=True)
+    return root
 
 
 def shell(commands: str) -> str:
@@ -272,8 +270,14 @@ CASES: list[Callable[[], None]] = [
 
 
 def main() -> None:
-    enter_copy(*map(Path, sys.argv[1:4]))
-    cases = [clients_log_in_with_kerberos, *CASES] if "--kerberos" in sys.argv else CASES
+    os.chroot(make_copy(*map(Path, sys.argv[1:4])))
+    os.chdir("/")
+    shell("ip link set lo up")
+    report([clients_log_in_with_kerberos, *CASES] if "--kerberos" in sys.argv else CASES)
+
+
+def report(cases: list[Callable[[], None]]) -> None:
+    """Runs the cases, and prints their outcomes."""
     print(f"1..{len(cases)}", flush=True)
     for case in cases:
         try:

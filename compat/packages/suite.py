@@ -18,7 +18,7 @@ from program import has_kerberos
 if TYPE_CHECKING:
     from suites import Kit
 
-SUMMARY = "deb, rpm and tar archive: made, installed, upgraded and removed, also beside Debian's ZooKeeper"
+SUMMARY = "deb, rpm and tar archive: made, installed, upgraded and removed, also beside ZooKeeper and on three hosts"
 # Packages start their servers themselves.
 NEEDS_SERVER = False
 
@@ -60,6 +60,9 @@ def run(kit: Kit) -> list[outcomes.Case]:
     # Mounts, processes and ports of its own, which all end with it.
     apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     cases: list[outcomes.Case] = outcomes.run_program([*apart, *program], dict(os.environ), kit.log_file(), limit_s=300)
+    kazoo = toolchain.python_environment("released/python", kit.source.parent / "released" / "requirements.txt")
+    hosts = [kazoo / "bin" / "python", kit.source / "three_hosts.py", made, kit.work("zookeeper"), room]
+    cases += outcomes.run_program([*apart, *hosts], dict(os.environ), kit.log_file("hosts.log"), limit_s=300)
     if not kit.quick:
         cases.append(lint(made))
     return cases

@@ -109,7 +109,7 @@ mod tests {
                     status.expansion = Some(ostler_engine::Expansion::OtherCluster(vec![1.into()]));
                     faults.missing = MissingVoters::among(&[5, 6, 7], |id| id == 7);
                 },
-                "it has data of its own, and voters in its server.N lines belong to another cluster (server 1);",
+                "it has data of its own, and voters in its server.N lines (server 1) have a copy",
             ),
             (|status, _| status.diverged = true, "its data differs"),
             (|_, faults| faults.blocking_disks = Some("the disk of server 1 is slow".into()), "the disk of"),

@@ -28,6 +28,7 @@ pub struct LinesWatch {
     /// The lines before an edit that the membership has not followed yet.
     before_edit: Option<ServerLines>,
     is_prospective: bool,
+    was_only_member: bool,
     started: MonoTime,
     next_check: MonoTime,
     compared: Option<Inputs>,
@@ -41,6 +42,8 @@ pub enum LinesRecord {
     Followed(ServerLines),
     /// This server has become a member.
     Member,
+    /// This server serves as the only member, although its lines list others.
+    OnlyMember,
 }
 
 /// Everything on which the result of a comparison depends.
@@ -69,6 +72,7 @@ impl LinesWatch {
             settings,
             before_edit: before_edit.ok().flatten(),
             is_prospective: paths.is_prospective().map_err(on_error) == Ok(true),
+            was_only_member: false,
             started: now,
             next_check: now,
             compared: None,
@@ -120,13 +124,17 @@ impl LinesWatch {
     }
 
     fn take_records(&mut self, members: &Membership) -> Vec<LinesRecord> {
-        let (LinesSettings { server, lines, .. }, mut records) = (&self.settings, Vec::new());
+        let (LinesSettings { server, lines, follows_edits, .. }, mut records) = (&self.settings, Vec::new());
         if self.before_edit.take_if(|before| members.has_followed(*server, before, lines)).is_some() {
             records.push(LinesRecord::Followed(lines.clone()));
         }
         if self.is_prospective && members.lines().contains_key(server) {
             self.is_prospective = false;
             records.push(LinesRecord::Member);
+        }
+        if !follows_edits && !self.was_only_member && lines.len() > 1 && members.lines().keys().eq([server]) {
+            self.was_only_member = true;
+            records.push(LinesRecord::OnlyMember);
         }
         records
     }
@@ -176,6 +184,7 @@ impl LinesRecord {
         match self {
             LinesRecord::Followed(lines) => paths.record_lines(lines),
             LinesRecord::Member => paths.set_prospective(false),
+            LinesRecord::OnlyMember => paths.mark_only_member(),
         }
     }
 }

@@ -97,11 +97,11 @@ mod tests {
             log,
         };
         paths.open().unwrap();
-        assert_eq!((paths.recorded_lines().unwrap(), paths.is_prospective().unwrap()), (None, false));
+        assert_eq!((paths.read_record().unwrap(), paths.is_prospective().unwrap()), (None, false));
         let line = |id: u8, text| (id.into(), ServerSpec::parse(text).unwrap());
         let lines = ServerLines::from([line(1, "a:1:2|[::1]:3:4;5"), line(2, "b:1:2:observer")]);
         paths.record_lines(&lines).unwrap();
-        assert_eq!(paths.recorded_lines().unwrap(), Some(lines.clone()));
+        assert_eq!(paths.read_record().unwrap(), Some((lines.clone(), false)));
         let edited = ServerLines::from([line(1, "a:1:2")]);
         let is_edit = |lines, follows_edits| paths.begin_lines(lines, follows_edits).unwrap().is_some();
         assert_eq!([is_edit(&lines, true), is_edit(&edited, true)], [false, true]);

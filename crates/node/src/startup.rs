@@ -15,6 +15,7 @@ use ostler_tree::State;
 use ostler_types::NodeId;
 
 use crate::files;
+use crate::former_standalone::ONLY_MEMBER_FILE;
 use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_initial_state};
 
 /// Marker file of an uninitialized directory.
@@ -257,7 +258,7 @@ impl DataPaths {
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_leftover = |name: &String| {
-                [IDENTITY_FILE, SECRET_FILE].contains(&name.as_str())
+                [IDENTITY_FILE, SECRET_FILE, ONLY_MEMBER_FILE].contains(&name.as_str())
                     || [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };
             for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_leftover(name)) {

@@ -344,7 +344,9 @@ impl Dialer {
             Ok(_) | Err(DialError::SecretSent { .. }) => self.shared.offers.forget(self.server_id),
             Err(error) if error.is_unreachable() => self.shared.offers.dial_failed(self.server_id),
             // A refusal has no proof, so it counts only at the server's address, not on an offered connection.
-            Err(DialError::RefusedByThem { refusal, .. }) if refusal.code == RefusalCode::OtherCluster => {
+            Err(DialError::RefusedByThem { refusal, .. })
+                if matches!(refusal.code, RefusalCode::OtherCluster | RefusalCode::Copied) =>
+            {
                 self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id });
             }
             Err(_) => {}

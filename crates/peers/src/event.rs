@@ -46,7 +46,8 @@ pub enum PeerEvent {
     },
     /// A server of another cluster connected and was refused. Repeats with each attempt.
     Elsewhere { server_id: ServerId, cluster_id: u64 },
-    /// The server at the address of `server_id` belongs to another cluster. Repeats with each attempt to dial it.
+    /// The server at the address of `server_id` belongs to another cluster, or runs with a copy of this server's data. Repeats with
+    /// each attempt to dial it.
     OtherCluster { server_id: ServerId },
     /// A peer cannot dial this server, which therefore cannot receive the secret. Repeats twice a second.
     Unreachable {

@@ -283,7 +283,7 @@ impl Server {
         started: MonoTime,
     ) -> Result<(Server, Parts), StartError> {
         let Recovered { data, snapshot_took } = recovered;
-        let adopts_all_lines = settings::adopts_all_lines(&config, &data);
+        let adopts_all_lines = settings::adopts_all_lines(&config, &data)?;
         let ostler_node::Recovered {
             data_dir,
             identity,

@@ -29,6 +29,11 @@ pub struct EnsembleConfig {
 }
 
 impl EnsembleConfig {
+    /// Whether a server other than this one votes.
+    pub fn has_other_voters(&self) -> bool {
+        self.servers.iter().any(|(&id, line)| id != self.server_id && line.votes())
+    }
+
     /// This server's own line.
     pub fn this(&self) -> &ServerSpec {
         &self.servers[&self.server_id]

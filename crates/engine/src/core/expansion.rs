@@ -20,12 +20,12 @@ const DISCOVERY_MS: Millis = Millis(1_000);
 pub enum Expansion {
     /// The listed voters have not had the time to answer.
     Discovering,
-    /// These listed voters belong to other clusters.
+    /// These listed voters belong to other clusters, or have copies of this server's data.
     OtherCluster(Vec<ServerId>),
     /// The cluster's only voter is listed as an observer.
     Observer,
     /// `needed` of these listed voters have to join.
-    Waiting { needed: usize, missing: Vec<ServerId> },
+    Waiting { needed: usize, missing: Vec<ServerId>, is_sole_voter: bool },
 }
 
 #[derive(Debug)]
@@ -86,7 +86,11 @@ impl Core {
             };
             let needed = members.voters_short_of_majority();
             return (needed > 0).then(|| {
-                self.conflict(now).unwrap_or_else(|| Expansion::Waiting { needed, missing: missing() })
+                self.conflict(now).unwrap_or_else(|| Expansion::Waiting {
+                    needed,
+                    missing: missing(),
+                    is_sole_voter: members.voters.len() == 1,
+                })
             });
         }
         if !self.replicator.is_alone() || self.listed_voters().next().is_none() {
@@ -127,17 +131,16 @@ impl Core {
     /// Returns this server's lines if they must replace those that it has adopted. No client can change the members yet.
     pub(super) fn corrected_lines(&self, members: &Membership) -> Option<ServerLines> {
         let own = self.replicator.node_id();
-        let is_sole_voter = members.voters.iter().eq([&own]);
-        if self.expansion.is_complete
-            || !is_sole_voter
-            || members.members.len() < 2
-            || members.pending.is_some()
-        {
+        if !members.voters.iter().eq([&own]) || members.members.len() < 2 || members.pending.is_some() {
             return None;
         }
+        let server = members.id_of(members.server_of(own)?);
+        if self.settings.is_standalone {
+            return Some(members.lines().into_iter().filter(|&(id, _)| id == server).collect());
+        }
         let lines: ServerLines =
-            self.settings.own_members.iter().map(|(&server, member)| (server, member.spec.clone())).collect();
-        members.difference(members.id_of(members.server_of(own)?), &lines).map(|_| lines)
+            self.settings.own_members.iter().map(|(&id, member)| (id, member.spec.clone())).collect();
+        members.difference(server, &lines).filter(|_| !self.expansion.is_complete).map(|_| lines)
     }
 
     /// Returns the other voters in this server's lines.
@@ -157,19 +160,20 @@ impl Expansion {
         match self {
             Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
             Expansion::OtherCluster(servers) => format!(
-                "it has data of its own, and voters in its server.N lines belong to another cluster{}; on each server \
-                 whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and \
-                 start it again",
+                "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
+                 cluster; on each server whose data is not wanted, stop Ostler, move the directory `ostler` out of \
+                 dataDir and dataLogDir, and start it again",
                 list(servers)
             ),
             Expansion::Observer => "it has data of its own, but its server.N line makes it an observer; to keep the \
                  data, make it a participant. To join another cluster, stop Ostler, move the directory `ostler` out of \
                  dataDir and dataLogDir, and start it again"
                 .to_owned(),
-            Expansion::Waiting { needed, missing } => format!(
-                "it is expanding from a single server, and waits for {needed} more of the voters to join{}; start them \
-                 with the same server.N lines and without data. To serve alone, remove the other servers' lines",
-                list(missing)
+            Expansion::Waiting { needed, missing, is_sole_voter } => format!(
+                "its ensemble is expanding, and waits for {needed} more of the voters to join{}; start them with the \
+                 same server.N lines and without data{}",
+                list(missing),
+                if *is_sole_voter { ". To serve alone, remove the other servers' lines" } else { "" }
             ),
         }
     }

@@ -285,6 +285,9 @@ impl Core {
             NextStep::Finish => {
                 if let Some(begun) = begun {
                     self.own_command(&Command::FinishReconfig { begun });
+                    if self.settings.is_standalone {
+                        self.own_command(&Command::ForgetMembers);
+                    }
                     self.reconfiguring.proposed = Some((now, self.replicator.last().0));
                 }
             }

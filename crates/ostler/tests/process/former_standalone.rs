@@ -3,7 +3,7 @@
 use ostler_types::{CreateMode, open_acl};
 
 use crate::member_servers::{Ensemble, STEADY};
-use crate::server::{block_on, wait_for};
+use crate::server::{block_on, run, wait_for};
 
 const MEMBERS: [(u8, &str); 3] = [(1, "participant"), (2, "participant"), (3, "participant")];
 const SERVING: [&str; 2] = ["leader", "follower"];
@@ -82,6 +82,26 @@ fn servers_with_different_data_wait_for_the_operator_to_choose() {
 }
 
 #[test]
+fn a_recovered_server_serves_alone_across_restarts_but_not_beside_its_copy() {
+    let mut ensemble = Ensemble::new(3);
+    run_standalone(&mut ensemble, 1, true);
+    let [data, copy] = [1, 2].map(|id| ensemble.server_dir(id).join("data"));
+    assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
+    std::fs::create_dir_all(copy.join("ostler")).unwrap();
+    for file in std::fs::read_dir(data.join("ostler")).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), copy.join("ostler").join(file.file_name())).unwrap();
+    }
+    start_as_member(&mut ensemble, 1, true);
+    wait_for("the marker", || data.join("ostler/only-member").exists());
+    ensemble.stop(1);
+    ensemble.start(1);
+    ensemble.wait_for_mode(1, &["leader"]);
+    // A slow machine could miss the refusal within the one second that a declared member waits for it.
+    start_as_member(&mut ensemble, 2, false);
+    wait_for_reason(&ensemble, 2, "(server 1) have a copy");
+}
+
+#[test]
 fn a_former_standalone_server_replaces_a_member_only_without_data() {
     let mut ensemble = Ensemble::new(3);
     (1..=3).for_each(|id| start_as_member(&mut ensemble, id, false));
@@ -92,7 +112,11 @@ fn a_former_standalone_server_replaces_a_member_only_without_data() {
         run_standalone(&mut ensemble, 3, writes);
         start_as_member(&mut ensemble, 3, false);
         if writes {
-            wait_for_reason(&ensemble, 3, "belong to another cluster (server 1, server 2)");
+            wait_for_reason(
+                &ensemble,
+                3,
+                "(server 1, server 2) have a copy of it or belong to another cluster",
+            );
             ensemble.stop(3);
             ensemble.configure_standalone(3);
             ensemble.start(3);

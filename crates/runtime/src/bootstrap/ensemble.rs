@@ -67,10 +67,8 @@ pub fn open(
     let home = recovery::data_paths(&config.data);
     let history = Sizes::history_limits(config);
     if let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1) {
-        let has_other_voters =
-            ensemble.servers.iter().any(|(&id, line)| id != ensemble.server_id && line.votes());
         let member = Member::new(&config.data, ensemble.server_id, waits_for);
-        let mut member = member.with_history(history).with_other_voters(has_other_voters);
+        let mut member = member.with_history(history).with_other_voters(ensemble.has_other_voters());
         return match member.start()? {
             StartupState::Uninitialized(unborn) => {
                 initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)

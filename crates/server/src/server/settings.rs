@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ostler_config::{ServerConfig, Word};
+use ostler_datadir::recovery::RecoveryError;
 use ostler_engine::{
     AuthSettings, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
     FrontendSettings, PlacementSettings, ProxySupport, RecorderSettings, ReplicaSettings,
@@ -186,10 +187,15 @@ fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Mem
 }
 
 /// Whether a single server adds the other servers of its lines by itself. Without `reconfig`, nothing else could.
-pub(super) fn adopts_all_lines(config: &ServerConfig, data: &ostler_node::Recovered) -> bool {
-    // An unreadable record is reported when the lines are compared.
-    let recorded = ostler_datadir::recovery::data_paths(&config.data).recorded_lines().unwrap_or_default();
-    !config.reconfig_enabled || data.has_served_alone(recorded.as_ref())
+pub(super) fn adopts_all_lines(
+    config: &ServerConfig,
+    data: &ostler_node::Recovered,
+) -> Result<bool, RecoveryError> {
+    let may_add_voters =
+        config.reconfig_enabled && config.ensemble.as_ref().is_some_and(|it| it.has_other_voters());
+    let is_declared =
+        ostler_datadir::recovery::data_paths(&config.data).is_declared_only_member(data, may_add_voters)?;
+    Ok(!is_declared)
 }
 
 /// Returns the server id that peers and clients see.

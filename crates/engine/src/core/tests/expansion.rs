@@ -136,3 +136,14 @@ fn a_single_server_that_is_listed_as_an_observer_does_not_serve() {
         );
     }
 }
+
+#[test]
+fn a_server_that_is_standalone_again_forgets_the_members_that_never_joined() {
+    let mut world = restarted_with(3, true);
+    world.pass(Millis(2_000));
+    restart_with(&mut world, &[], true);
+    world.core(1).settings.is_standalone = true;
+    world.pass(Millis(200));
+    assert_eq!(serving(&world), [true]);
+    assert_eq!(world.core(1).replica.state().read().membership().config_text(), "");
+}

@@ -127,10 +127,7 @@ impl ServerHandle {
         let warning = failure.map(|why| {
             format!("a restart of server {server} may undo this, because it was not saved: {why}")
         });
-        let needed = (is_drained && !self.metrics.service().survival().can_stop(server)).then(|| {
-            format!("do not stop server {server} now: the other voters may have no quorum without it")
-        });
-        Ok(Accepted { server, warnings: warning.into_iter().chain(needed).collect() })
+        Ok(Accepted { server, warnings: warning.into_iter().collect() })
     }
 
     fn ask_core<T>(&self, event: impl FnOnce(SyncSender<T>) -> CoreEvent) -> Result<T, Refusal> {

@@ -85,6 +85,14 @@ fn a_server_stays_drained_across_a_restart_and_the_last_one_cannot_be_drained() 
     wait_for("a refusal", || !connects(1));
     succeeded(on(&ensemble, 1, "undrain 1"));
     wait_for("a session", || connects(1));
+
+    let warns = |ensemble: &Ensemble| {
+        let output = on(ensemble, 2, "drain 2");
+        output.status.success().then(|| text(&output.stderr).contains("do not stop server 2 now"))
+    };
+    wait_for("a drain without a warning", || warns(&ensemble) == Some(false));
+    ensemble.kill(1);
+    wait_for("a drain with a warning", || warns(&ensemble) == Some(true));
 }
 
 #[test]

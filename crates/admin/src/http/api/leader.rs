@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::caller::Caller;
 use super::error::{ApiError, Result};
+use super::overview::Overview;
 use super::{ApiResponse, Call};
 use crate::http::Context;
 use crate::metrics::Stage;
@@ -96,7 +97,13 @@ pub(super) fn drain(call: &Call, caller: &Caller, context: &Context) -> Result<A
     call.query().finish()?;
     let (Body { server }, is_drained) = (call.body()?, call.parts.method == Method::POST);
     tracing::info!(client = %caller.address(), server, is_drained, "an administrator has asked to drain or undrain a server");
-    let Accepted { server, warnings } = context.server.set_drained(server, is_drained)?;
+    let Accepted { server, mut warnings } = context.server.set_drained(server, is_drained)?;
+    // The drained server's own view may lack the disks and links of the others.
+    if is_drained && !Overview::gather(context).survival.can_stop(server) {
+        warnings.push(format!(
+            "do not stop server {server} now: the other voters would have no quorum without it"
+        ));
+    }
     ApiResponse::json(&json!({ "server": server, "drained": is_drained, "warnings": warnings }))
 }
 

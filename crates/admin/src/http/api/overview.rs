@@ -117,6 +117,8 @@ pub(super) struct Overview {
     server: i64,
     pub(super) health: Health,
     pub(super) quorum: Quorum,
+    #[serde(skip)]
+    pub(super) survival: Survival,
     pub(super) members: Vec<Member>,
     links: Vec<Link>,
     rates: EnsembleRates,
@@ -205,6 +207,7 @@ impl Overview {
         }
         let newest = answers.iter().map(MemberStatus::zxid).max().unwrap_or_default();
         let links = links(&members, &answers);
+        let survival = survival(&members, &health_input, &answers, &links);
         Overview {
             now_ms: clock::wall_ms(),
             server: context.server.server_id(),
@@ -213,7 +216,13 @@ impl Overview {
                 Scope::Ensemble,
                 &format!("server {}", context.server.server_id()),
             ),
-            quorum: quorum(&members, &health_input, &answers, &links),
+            quorum: Quorum {
+                voters: survival.voters(),
+                needed: survival.quorum(),
+                counting: survival.counting(),
+                tolerated_failures: survival.tolerated_failures(),
+            },
+            survival,
             links,
             rates: rates(&answers),
             totals: totals(context, &answers),
@@ -243,24 +252,19 @@ impl Overview {
 }
 
 /// `servers` has an entry for each of `members`.
-fn quorum(
+fn survival(
     members: &[ConfiguredMember],
     servers: &[health::Server],
     statuses: &[MemberStatus],
     links: &[Link],
-) -> Quorum {
+) -> Survival {
     let report = |id: i64| MemberReport::read(&statuses.iter().find(|status| status.server == id)?.member);
     let reports: Vec<_> = members.iter().map(|member| report(member.id)).collect();
     let all = members.iter().zip(servers).zip(&reports);
     let all: Vec<_> = all.map(|((member, server), report)| (member.id, server, report.as_ref())).collect();
     let mut survival = Survival::of_members(&all);
     links.iter().filter(|link| !link.connected).for_each(|link| survival.break_link(link.from, link.to));
-    Quorum {
-        voters: survival.voters(),
-        needed: survival.quorum(),
-        counting: survival.counting(),
-        tolerated_failures: survival.tolerated_failures(),
-    }
+    survival
 }
 
 /// Removes the links of the `late` members that the leader does not hear from either. A frozen process keeps its connections.

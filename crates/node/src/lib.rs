@@ -12,9 +12,11 @@
 //! * [`AppendQueue`] queues the core's log writes, and the frames that must wait for them.
 //! * [`SnapshotInProgress`] writes a snapshot while the state continues to change.
 //! * [`LogCursors`] reads the log for lagging followers, and [`LogPurge`] keeps it for them.
+//! * [`ArchiveCursor`] reads the log for backups.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
 mod append_queue;
+mod archive_cursor;
 mod bootstrap;
 mod core_schedule;
 mod drained;
@@ -32,6 +34,7 @@ mod snapshots;
 mod startup;
 
 pub use append_queue::{AppendQueue, DurableRounds};
+pub use archive_cursor::ArchiveCursor;
 pub use bootstrap::{
     BootstrapOutcome, Discovery, NEW_ENSEMBLE_FILE, PeerAnnouncement, PeerStatus, PriorData,
     ZooKeeperPosition, announcement, may_be_prospective, may_join, members_text, own_line,

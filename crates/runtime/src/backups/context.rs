@@ -11,6 +11,7 @@ use ostler_config::{BackupConfig, ServerConfig};
 use ostler_datadir::recovery;
 use ostler_datadir::snapshot_purge::SnapshotPurger;
 use ostler_engine::SharedState;
+use ostler_node::ArchiveCursor;
 use ostler_peers::Peers;
 use ostler_storage::{Disk as _, Identity, LogReader, RealDisk, SnapshotInfo, SnapshotStore};
 use ostler_types::ServerId;
@@ -112,15 +113,9 @@ impl BackupContext {
         self.server.state.read().applied_index().0
     }
 
-    /// Returns an index up to which the local log has only committed entries. Beyond it, the replacements of uncommitted
-    /// entries may still wait for the disk.
-    pub(super) fn durable(&self) -> u64 {
-        self.server.status.core().durable.0
-    }
-
-    /// Returns a reader of this server's log, starting at `next`.
-    pub(super) fn log_from(&self, next: u64) -> LogReader {
-        LogReader::new(Arc::new(RealDisk), &self.log_dir, self.identity, next)
+    /// Returns a cursor in this server's log.
+    pub(super) fn cursor(&self) -> ArchiveCursor {
+        ArchiveCursor::new(LogReader::new(Arc::new(RealDisk), &self.log_dir, self.identity, 1))
     }
 
     /// Returns whether the tree of this snapshot fits in memory in addition to the live tree.

@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ostler_backup::{PlaceError, SavedLog, Store, StoreError};
+use ostler_node::ArchiveCursor;
 use ostler_platform::clock;
-use ostler_storage::{ArchivedLog, Entry, LogReadError, LogReader};
+use ostler_storage::{ArchivedLog, Entry, LogReadError};
 
 use super::context::BackupContext;
 use super::role::WriterRole;
@@ -31,7 +32,7 @@ pub(super) struct LogArchiver {
     end: Option<u64>,
     /// Greatest file name seen or written.
     last_name: String,
-    reader: Option<LogReader>,
+    cursor: ArchiveCursor,
     newest: Option<ShortFile>,
     /// The newest file at the first poll, until its entries are verified against this server's log.
     unverified: Option<SavedLog>,
@@ -78,11 +79,11 @@ enum ArchiveError {
 impl LogArchiver {
     pub(super) fn new(context: Arc<BackupContext>) -> LogArchiver {
         LogArchiver {
+            cursor: context.cursor(),
             context,
             store: None,
             end: None,
             last_name: String::new(),
-            reader: None,
             newest: None,
             unverified: None,
             behind: None,
@@ -118,8 +119,8 @@ impl LogArchiver {
             Ok(true) => self.context.stats.log_succeeded(),
             Ok(false) => {}
             Err(error) => {
-                // Entries that were read but not stored must be read again.
-                (self.reader, self.newest) = (None, None);
+                self.cursor.close();
+                self.newest = None;
                 self.context.stats.log_failed(&error.to_string());
             }
         }
@@ -187,7 +188,8 @@ impl LogArchiver {
         let end = files.iter().map(|file| file.last).max().unwrap_or(0).max(known);
         if end > known {
             // Another server is writing.
-            (self.reader, self.newest, self.stuck, self.has_taken_over) = (None, None, None, false);
+            self.cursor.close();
+            (self.newest, self.stuck, self.has_taken_over) = (None, None, false);
             self.end = Some(end);
         }
         Ok(end)
@@ -199,8 +201,8 @@ impl LogArchiver {
         let Some(file) = self.unverified else {
             return Ok(!self.context.has_other_history.load(Ordering::Relaxed));
         };
-        let durable = self.context.durable();
-        if durable < file.last {
+        let status = self.context.server.status.core();
+        if ArchiveCursor::limit(&status) < file.last {
             // A server that has just started receives the last entries from its peers.
             let since = *self.behind.get_or_insert(now);
             return Ok(now.duration_since(since) < self.takeover_delay() * PEER_WAIT_FACTOR);
@@ -210,11 +212,8 @@ impl LogArchiver {
             Err(StoreError::Log { .. } | StoreError::Place(PlaceError::Missing(_))) => None,
             entries => entries?.pop(),
         };
-        // The entry may have been purged.
-        let own = self.context.log_from(file.last).read(durable, 1).ok();
-        let own = own.and_then(|entries| entries.into_iter().next());
         self.unverified = None;
-        Ok(archived.zip(own).is_none_or(|(archived, own)| archived == own))
+        Ok(!archived.is_some_and(|archived| self.cursor.contradicts(&archived, &status)))
     }
 
     /// Archives the entries after `end`, and returns the new end.
@@ -226,11 +225,10 @@ impl LogArchiver {
         read_ms: i64,
     ) -> Result<u64, ArchiveError> {
         while end < applied {
-            let context = &self.context;
-            let reader = self.reader.get_or_insert_with(|| context.log_from(end + 1));
-            let entries = match reader.read(context.durable(), context.buffer_bytes) {
+            let status = self.context.server.status.core();
+            let entries = match self.cursor.read_after(end, &status, self.context.buffer_bytes) {
                 Err(LogReadError::Gone { .. }) => {
-                    (self.reader, self.newest) = (None, None);
+                    self.newest = None;
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
                     if !self.context.is_alone() && stuck < self.takeover_delay() * PEER_WAIT_FACTOR {
                         break;

@@ -55,7 +55,7 @@ pub enum Cause {
     ReplyTooLarge,
     /// The session is live, and two clients keep taking it from each other.
     Contested,
-    /// An operator closed the connection to balance the servers, and the client did not resume its session.
+    /// An operator closed the connection to balance or drain the servers, and the client did not resume its session.
     Rebalanced,
     /// The client disconnected after a long wait for the response to its handshake.
     SlowHandshake,
@@ -115,7 +115,7 @@ impl Cause {
                 format!("their clients disconnected while waiting for a slow handshake with {server}")
             }
             Cause::Rebalanced => {
-                "an operator closed their connections to balance the servers, and their clients did not resume them".to_owned()
+                "an operator closed their connections to balance or drain the servers, and their clients did not resume them".to_owned()
             }
             Cause::KilledByOperator => "an operator killed them".to_owned(),
             Cause::ClosedByClient => "their clients closed them".to_owned(),

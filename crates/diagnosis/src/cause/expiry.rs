@@ -179,7 +179,7 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
         ),
         Cause::Rebalanced => {
             format!(
-                "An operator closed the connection to server {server} with `ostler rebalance`. {too_late}"
+                "An operator closed the connection to server {server} with `ostler rebalance` or `ostler drain`. {too_late}"
             )
         }
         Cause::ServerUnreachable => {

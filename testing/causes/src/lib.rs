@@ -92,6 +92,8 @@ pub struct Diagnosis {
     interrupted: Vec<Interrupted>,
     deaths: Vec<(usize, Micros)>,
     pauses: Vec<(usize, Micros, Micros)>,
+    /// The periods in which a server was drained.
+    drains: Vec<(usize, Micros, Micros)>,
     /// The periods with faults of servers or their network.
     troubles: Vec<(Micros, Micros)>,
     /// Sessions that have just expired, with their servers and the times at which the expiries were proposed.
@@ -199,6 +201,22 @@ impl Diagnosis {
         self.pauses.push((server, from, until));
     }
 
+    /// Records whether a server is drained from now on.
+    pub fn set_drained(&mut self, server: usize, is_drained: bool, now: Micros) {
+        match self.drains.iter_mut().find(|drain| drain.0 == server && drain.2 > now) {
+            Some((_, _, until)) if !is_drained => *until = now,
+            None if is_drained => self.drains.push((server, now, Micros::MAX)),
+            _ => {}
+        }
+    }
+
+    /// Whether a drain may be the reason why a server has closed a connection at this time.
+    pub fn is_drain(&self, server: usize, (at, end): (Micros, ConnectionEnd)) -> bool {
+        let is_during =
+            |&(of, from, until): &(usize, Micros, Micros)| of == server && (from..=until).contains(&at);
+        end == ConnectionEnd::LeaseOver && self.drains.iter().any(is_during)
+    }
+
     /// Records any fault of servers or their network.
     pub fn trouble(&mut self, from: Micros, until: Micros) {
         match self.troubles.last_mut() {
@@ -267,6 +285,10 @@ impl Diagnosis {
             ];
             let stalled = self.paused_for(facts.owner, heard.saturating_sub(timeout), now);
             of_server.extend([
+                (
+                    Cause::Rebalanced,
+                    last.server_closed.is_some_and(|close| self.is_drain(facts.owner, close)),
+                ),
                 // A graceful stop closes connections before the process exits.
                 (Cause::ServerStopped, end == Some(ConnectionEnd::Shutdown)),
                 (
@@ -310,6 +332,7 @@ impl Diagnosis {
                 of_client.push((Cause::ClientGone, end.is_none() && !has_given_up));
                 of_server.extend([
                     (Cause::ServerStalled, stalled >= 500_000),
+                    (Cause::Rebalanced, end.is_some_and(|end| self.is_drain(facts.owner, (at, end)))),
                     (Cause::SlowHandshake, end.is_none() && waited >= SLOW_HANDSHAKE_US),
                     (
                         Cause::ServerCutOff,

@@ -60,6 +60,11 @@ pub enum Command {
     /// A standalone server becomes the first member. Each member has an id, a node id and a configuration line.
     Adopt(Vec<(i64, u64, String)>),
     ForgetMembers,
+    /// Begins a change from the membership of this version to edited lines, each with its server's id.
+    FollowLines {
+        version: i64,
+        lines: Vec<(i64, String)>,
+    },
     Finish {
         begun: u64,
     },
@@ -255,14 +260,7 @@ impl<'a> Reader<'a> {
             },
             8 => Command::Configure(self.rules()?),
             9 => Command::Bootstrap { zxid: self.i64()? },
-            kind @ (11 | 19) => {
-                let mut members = Vec::new();
-                for _ in 0..self.u8()? {
-                    let id = if kind == 19 { self.i64()? } else { self.u8()?.into() };
-                    members.push((id, self.u64()?, self.text()?));
-                }
-                Command::Adopt(members)
-            }
+            kind @ (11 | 19) => Command::Adopt(self.members(kind == 19)?),
             12 => Command::Finish { begun: self.u64()? },
             13 => {
                 let command = Command::Abandon { begun: self.u64()? };
@@ -272,8 +270,22 @@ impl<'a> Reader<'a> {
             }
             14 => Command::Replace { server: self.u8()?, node: self.u64()? },
             17 => Command::ForgetMembers,
+            24 => {
+                let version = self.i64()?;
+                let lines = self.members(true)?.into_iter().map(|(id, _, line)| (id, line)).collect();
+                Command::FollowLines { version, lines }
+            }
             _ => return None,
         })
+    }
+
+    fn members(&mut self, has_long_ids: bool) -> Option<Vec<(i64, u64, String)>> {
+        let mut members = Vec::new();
+        for _ in 0..self.u8()? {
+            let id = if has_long_ids { self.i64()? } else { self.u8()?.into() };
+            members.push((id, self.u64()?, self.text()?));
+        }
+        Some(members)
     }
 
     fn prefixed_write(&mut self, form: Form) -> Option<Command> {
@@ -421,7 +433,7 @@ mod tests {
         let hash = |byte| vec![byte; 32];
         let attached = || [u64(7), u64(2), u32(4), vec![1]].concat();
         let ended = |condition| [u64(7), vec![condition], u64(2), u64(3), vec![2], u64(8), vec![1]].concat();
-        let golden: [(u8, &[Vec<u8>], Command); 25] = [
+        let golden: [(u8, &[Vec<u8>], Command); 26] = [
             (1, &[vec![1], u32(2)], Command::RegisterBoot { server: 1, boot: 2 }),
             (10, &[vec![1], u32(2), u64(3)], Command::RegisterBoot { server: 1, boot: 2 }),
             (
@@ -463,6 +475,11 @@ mod tests {
             (13, &[u64(5), u32((-13_i32).cast_unsigned())], Command::Abandon { begun: 5 }),
             (14, &[vec![1], u64(9)], Command::Replace { server: 1, node: 9 }),
             (17, &[], Command::ForgetMembers),
+            (
+                24,
+                &[u64(5), vec![1], u64(3), u64(0), text(LINE)],
+                Command::FollowLines { version: 5, lines: vec![(3, LINE.to_owned())] },
+            ),
         ];
         assert_eq!(kinds(&tree::Command::ForgetMembers), [17]);
         for (kind, fields, expected) in golden {

@@ -153,6 +153,8 @@ type Written = BTreeMap<(u64, u64), (Option<Content>, Micros)>;
 pub struct Model {
     /// The bootstrapped ensembles, until one of them writes.
     initial_states: BTreeMap<u64, InitialState>,
+    /// Set if the log is that of a standalone server, which begins with an empty state instead of a bootstrap entry.
+    pub is_from_empty: bool,
     /// The entries that servers have handed to their disks, by index, and then by term and hash.
     written: BTreeMap<u64, Written>,
     /// Entries that a server has applied and that are not replayed yet.
@@ -231,7 +233,7 @@ impl Model {
 
     /// Records that a server has applied an entry.
     pub fn applied(&mut self, index: u64, entry: (u64, u64)) {
-        let next = self.waiting.back().map_or(self.index.max(1), |&(last, ..)| last) + 1;
+        let next = self.waiting.back().map_or(self.index.max(self.bootstrap()), |&(last, ..)| last) + 1;
         if index == next {
             let written = self.written.get_mut(&index).and_then(|entries| entries.get_mut(&entry));
             let (content, proposed) = written
@@ -247,7 +249,7 @@ impl Model {
         if self.waiting.is_empty() {
             return Ok(found);
         }
-        if self.index == 0 {
+        if self.index == 0 && !self.is_from_empty {
             let Some(initial_state) = self.initial_states.remove(&cluster) else {
                 return Err("there are entries of an ensemble that was never bootstrapped".into());
             };
@@ -260,7 +262,7 @@ impl Model {
             if let Content::Batch(stamp, _) = &content {
                 self.stamped(*stamp, proposed);
             }
-            if term > self.term.max(1) {
+            if term > self.term.max(self.bootstrap()) {
                 self.term = term;
                 self.zxid = ((self.zxid >> 32) + 1) << 32;
                 // The first epoch is the version of the first members.
@@ -284,6 +286,11 @@ impl Model {
         }
         self.written = self.written.split_off(&(self.index + 1));
         Ok(found)
+    }
+
+    /// Returns the index of the bootstrap entry, which is also its term, or 0 without one.
+    fn bootstrap(&self) -> u64 {
+        u64::from(!self.is_from_empty)
     }
 
     fn stamped(&mut self, stamp: Stamp, proposed: Micros) {
@@ -417,12 +424,13 @@ impl Model {
                     self.note_changes();
                 }
             }
+            Command::FollowLines { version, lines } => self.members.follow(self.index, version, &lines),
             Command::Finish { begun } => match self.members.end(begun, true) {
-                Ended::OfClient => self.members_changed(),
+                Ended::OfMembers => self.members_changed(),
                 Ended::OfDisk | Ended::Nothing => {}
             },
             Command::Abandon { begun } => match self.members.end(begun, false) {
-                Ended::OfClient => self.begin_transaction(),
+                Ended::OfMembers => self.begin_transaction(),
                 Ended::OfDisk | Ended::Nothing => {}
             },
             Command::Replace { server, node } => self.members.replace(self.index, server, node),

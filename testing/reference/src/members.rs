@@ -46,6 +46,8 @@ pub struct Pending {
 pub enum Goal {
     /// A client has requested these members.
     Servers(Position, Servers),
+    /// The servers' files list these members.
+    Lines(Servers),
     /// A server has rejoined with another disk.
     Disk { server: u8, node: u64 },
 }
@@ -54,7 +56,7 @@ pub enum Goal {
 pub(crate) enum Ended {
     /// No change has ended.
     Nothing,
-    OfClient,
+    OfMembers,
     OfDisk,
 }
 
@@ -151,6 +153,19 @@ impl Members {
         Ok(wanted)
     }
 
+    /// Starts the change to edited lines, unless the membership is no longer that of `version`.
+    pub(crate) fn follow(&mut self, begun: u64, version: i64, lines: &[(i64, String)]) {
+        let member = |(id, line): &(i64, String)| {
+            let node = self.servers.get(id).map_or(0, |member| member.node);
+            (*id, Member { node, spec: ServerSpec::parse(line).expect("the line of a server") })
+        };
+        let servers: Servers = lines.iter().map(member).collect();
+        let has_voter = servers.values().any(|member| member.spec.votes());
+        if !self.servers.is_empty() && self.pending.is_none() && version == self.version && has_voter {
+            self.pending = Some(Pending { begun, goal: Goal::Lines(servers) });
+        }
+    }
+
     /// Starts the change for a member that rejoins with another disk.
     pub(crate) fn replace(&mut self, begun: u64, server: u8, node: u64) {
         let is_member = self.servers.get(&i64::from(server)).is_some_and(|member| member.node != node);
@@ -167,7 +182,7 @@ impl Members {
     fn wanted(&self) -> Servers {
         let mut wanted = self.servers.clone();
         match self.pending.as_ref().map(|pending| &pending.goal) {
-            Some(Goal::Servers(_, servers)) => wanted.clone_from(servers),
+            Some(Goal::Servers(_, servers) | Goal::Lines(servers)) => wanted.clone_from(servers),
             Some(Goal::Disk { server, node }) => {
                 if let Some(member) = wanted.get_mut(&i64::from(*server)) {
                     member.node = *node;
@@ -199,11 +214,11 @@ impl Members {
             return Ended::Nothing;
         }
         match self.pending.take().map(|pending| pending.goal) {
-            Some(Goal::Servers(_, servers)) => {
+            Some(Goal::Servers(_, servers) | Goal::Lines(servers)) => {
                 if done {
                     self.servers = servers;
                 }
-                Ended::OfClient
+                Ended::OfMembers
             }
             _ => Ended::OfDisk,
         }
@@ -235,7 +250,8 @@ impl Members {
             }
             return;
         }
-        let target = if let Some(Goal::Servers(_, target)) = goal { Some(target) } else { None };
+        let target =
+            if let Some(Goal::Servers(_, target) | Goal::Lines(target)) = goal { Some(target) } else { None };
         for servers in [Some(&mut self.servers), target].into_iter().flatten() {
             for (&id, member) in servers.iter_mut() {
                 if id == i64::from(server) {

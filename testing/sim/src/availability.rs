@@ -1,6 +1,6 @@
 //! Availability check: injects a single failure into a healthy ensemble and measures the downtime.
 
-use crate::faults::{Fault, Kind};
+use crate::faults::Fault;
 use crate::promises::available::Loss;
 use crate::server::CoreMessage;
 use crate::world::{Event, World};
@@ -47,7 +47,8 @@ impl World {
         let mut processes = self.servers[..servers].iter().filter_map(|server| server.process.as_ref());
         servers > 2
             && self.options.scenario.slack_us() == 0
-            && !self.faults.mix.has(Kind::Reconfig)
+            && !self.faults.mix.reconfigures()
+            && self.options.scenario != Scenario::EditedLines
             && self.steady_since() + 3 * SECOND < self.now
             && self.leader().is_some()
             && !self.may_hold_divergence()

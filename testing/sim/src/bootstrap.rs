@@ -1,7 +1,6 @@
 //! Startup and bootstrap of servers: recovery from disk, discovery between uninitialized servers, and initialization of
 //! their data. `ostler-node` makes all decisions, as in a real server.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use ostler_node::{
@@ -10,7 +9,6 @@ use ostler_node::{
 };
 use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity};
 use ostler_tree::snapshot::Sequential;
-use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
 use crate::Promise;
@@ -41,6 +39,7 @@ pub(crate) struct SimStartup<'a> {
     pub(crate) home: &'a DataPaths,
     pub(crate) random: &'a mut Random,
     pub(crate) at: Micros,
+    pub(crate) discards_unused_data: bool,
 }
 
 impl StartupHooks for SimStartup<'_> {
@@ -62,21 +61,25 @@ impl StartupHooks for SimStartup<'_> {
         loader.finish(data_dir, data)
     }
 
+    fn must_discard(&mut self, data: &Recovered) -> bool {
+        self.discards_unused_data && data.is_unused()
+    }
+
     fn permanent_failure(&mut self, error: &DataError) -> Option<String> {
         self.home.permanent_failure(error)
     }
-}
-
-/// Returns a server's line in the configuration that all servers share.
-pub(crate) fn line(id: u8) -> ServerSpec {
-    ServerSpec::parse(&format!("127.0.0.{id}:2888:3888;2181")).expect("is well-formed")
 }
 
 impl Server {
     /// Recovers the data on this server's disk, if there is any.
     fn look(&self, random: &mut Random, at: Micros) -> Result<StartupState<Recovered>, DataError> {
         let home = self.home();
-        home.start(&mut SimStartup { home: &home, random, at })
+        home.start(&mut SimStartup {
+            home: &home,
+            random,
+            at,
+            discards_unused_data: self.discards_unused_data(),
+        })
     }
 
     fn caller(&self) -> PeerAnnouncement {
@@ -104,7 +107,7 @@ impl Server {
 impl World {
     /// Starts a server's process from the contents of its disk.
     pub(crate) fn start(&mut self, server: usize) {
-        if !self.servers[server].is_down() {
+        if !self.servers[server].is_down() || !self.servers[server].is_installed {
             return;
         }
         self.begin_server(server);
@@ -166,8 +169,7 @@ impl World {
         (machine.node, machine.is_uninitialized) = (unborn.node, true);
         (machine.is_suspect, machine.has_corrupt_snapshot) = (is_outdated, false);
         let me: ServerId = machine.id.into();
-        let servers: BTreeMap<ServerId, ServerSpec> =
-            (1..=self.options.servers).chain([machine.id]).map(|id| (id.into(), line(id))).collect();
+        let servers = machine.lines.clone();
         let says = announcement(&servers, me, &unborn.prior_data);
         let now = machine.clock.now(self.now);
         let nursery = Discovery::new((me, unborn.node), servers, unborn.prior_data.clone(), now);
@@ -198,7 +200,7 @@ impl World {
             }
             // A server refuses a second disk with the same server id.
             let is_taken = self.links.path(server, peer).is_another(node);
-            if self.servers[peer].process.is_none() || is_taken {
+            if self.servers[peer].process.is_none() || self.servers[peer].is_standalone() || is_taken {
                 continue;
             }
             self.send_to_core(peer, CoreMessage::Unborn { server: id, node });
@@ -235,7 +237,8 @@ impl World {
         let Discovering { unborn, .. } =
             self.servers[server].discovering.take().expect("the server is uninitialized");
         let home = self.servers[server].home();
-        let mut host = SimStartup { home: &home, random: &mut self.random, at: self.now };
+        let mut host =
+            SimStartup { home: &home, random: &mut self.random, at: self.now, discards_unused_data: false };
         let born = home.initialize(&mut host, unborn, identity, state);
         let machine = &mut self.servers[server];
         if machine.disk.crashed() {

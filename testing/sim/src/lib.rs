@@ -17,6 +17,7 @@
 
 mod admission;
 mod availability;
+mod backups;
 mod bootstrap;
 mod client;
 mod clock;
@@ -31,6 +32,7 @@ mod network;
 mod observe;
 mod panics;
 mod phases;
+mod placement;
 mod plant;
 mod program;
 mod promises;
@@ -38,6 +40,7 @@ mod proxy;
 mod random;
 mod search;
 mod server;
+mod server_lines;
 mod server_threads;
 mod shrink;
 mod snapshots;
@@ -68,7 +71,7 @@ pub type Micros = u64;
 pub struct Options {
     /// Seed of all random choices.
     pub seed: u64,
-    /// Number of servers, at least 1.
+    /// Number of voters, at least 1. Some scenarios add observers and spare servers.
     pub servers: u8,
     /// Number of frontends per server.
     pub frontends: usize,
@@ -141,6 +144,16 @@ impl Options {
         is_chosen && self.servers > 2 && !self.is_tight && self.pressure == 0
     }
 
+    /// Returns the number of initial members that do not vote. They follow the `servers` that do.
+    pub(crate) fn observers(&self) -> u8 {
+        if self.servers > 1 { self.scenario.observers() } else { 0 }
+    }
+
+    /// Returns whether drains and moves are checked after the faults. A server at a tight limit may count as unhealthy at any moment.
+    pub(crate) fn judges_placement(&self) -> bool {
+        self.scenario == Scenario::Maintenance && self.servers > 2 && !self.is_tight && self.pressure == 0
+    }
+
     /// Returns whether clients define and use tenants.
     pub(crate) fn has_tenants(&self) -> bool {
         self.seed % 7 >= 4
@@ -155,7 +168,7 @@ impl Options {
     pub(crate) fn mix(&self) -> Mix {
         let mut random = Random::new(self.seed ^ 0x5eed);
         let mut mix = self.scenario.mix(&mut random);
-        if self.pressure > 0 && random.chance(60) {
+        if self.pressure > 0 && self.scenario.rotates() && random.chance(60) {
             mix.blend(&mut random);
         }
         mix
@@ -165,14 +178,18 @@ impl Options {
     pub fn of(scenario: Scenario, seed: u64) -> Options {
         let mut random = Random::new(seed ^ 0x0b5e);
         let servers = match random.below(100) {
-            0..8 if !matches!(scenario, Scenario::LeaderChanges | Scenario::NoQuorum) => 1,
+            0..8 if scenario.rotates()
+                && !matches!(scenario, Scenario::LeaderChanges | Scenario::NoQuorum) =>
+            {
+                1
+            }
             0..65 => 3,
             65..90 => 5,
             _ => 7,
         };
         let (clients, faults_ms) = (scenario.clients(), scenario.faults_ms());
         // Every third rotation of the scenarios.
-        let is_proxied = seed / Scenario::ALL.len() as u64 % 3 == 2;
+        let is_proxied = seed / Scenario::rotation().len() as u64 % 3 == 2;
         let is_tight = random.chance(25);
         // At one request per slow commit, a flood would last for hours.
         let has_floods = seed % 5 == 4 && !(is_tight && scenario.commit_us() > 0);

@@ -5,7 +5,7 @@ use ostler_node::{Recovered, Rejoin};
 use ostler_tree::Settings;
 
 use crate::Scenario;
-use crate::faults::{Fault, Kind, Trigger};
+use crate::faults::{Fault, Trigger};
 use crate::promises::CheckResult;
 use crate::world::{Event, World};
 
@@ -16,10 +16,11 @@ impl World {
         machine.incarnation += 1;
         machine.started = self.now;
         // In this scenario the surviving servers must keep their clients, and installing a snapshot would disconnect
-        // them. The same holds for a flood, and for probes.
-        machine.remembers_log = self.options.scenario == Scenario::LeaderChanges
-            || self.options.greedy > 0
-            || self.options.has_probes();
+        // them. The same holds for a flood, and for probes. A torn change needs a follower that catches up from the log.
+        machine.remembers_log =
+            matches!(self.options.scenario, Scenario::LeaderChanges | Scenario::TornChanges)
+                || self.options.greedy > 0
+                || self.options.has_probes();
         (machine.paused_until, machine.dies_after, machine.is_powered) = (0, None, true);
         self.promises.expiry.resumes(server, self.now);
         self.links_of_past(server);
@@ -31,7 +32,7 @@ impl World {
         // A starting server has no contact with the leader until its links are up.
         self.trouble(self.now);
         let (frontends, now) = (self.options.frontends, self.now);
-        let is_open = self.faults.mix.has(Kind::Reconfig);
+        let is_open = self.faults.mix.reconfigures();
         let seed = self.options.seed;
         let replicated = Settings {
             reconfig_enabled: is_open,
@@ -52,6 +53,11 @@ impl World {
         if let Err(why) = started {
             return self.does_not_start(server, &why);
         }
+        if machine.follows_lines && machine.disk.crashed() {
+            return self.disk_failed(server, "recording its lines");
+        }
+        self.promises.diagnosis.set_drained(server, machine.is_drained, now);
+        self.promises.lines.started(machine.node.0, &machine.lines);
         let result = self.check_recovered_data(server);
         self.check(result);
         self.servers[server].has_corrupt_snapshot = false;

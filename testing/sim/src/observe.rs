@@ -13,7 +13,7 @@ use crate::promises::replicas::members_of;
 use crate::promises::session_ends::{EXPIRED, SessionEnds};
 use crate::promises::{CheckResult, Checkers, Violation, violation};
 use crate::world::{Event, World};
-use crate::{Micros, Promise};
+use crate::{Micros, Promise, Scenario};
 
 /// Index of the bootstrap entry, which is part of the initial state and of no log.
 const BOOTSTRAP_INDEX: u64 = 1;
@@ -23,6 +23,13 @@ const DIGESTED: u64 = 4;
 impl World {
     /// Runs the checkers after an iteration of a core.
     pub(crate) fn observe(&mut self, server: usize) {
+        if self.options.scenario == Scenario::Growth {
+            let result = self.check_growth(server);
+            self.check(result);
+        }
+        if self.is_foreign(server) {
+            return;
+        }
         self.track_divergence(server);
         let result = self.check_iteration(server);
         self.check(result);
@@ -121,6 +128,7 @@ impl World {
             checkers.history.digest(server, applied, state.agreement_digest())?;
         }
         let found = checkers.model.read(cluster).map_err(|why| Violation::new(Promise::History, why))?;
+        checkers.lines.observe(&checkers.model.members)?;
         // The entries may be those of another server, which has stopped in the middle of a later one.
         let has_applied = checkers.model.index <= applied;
         let exists = |path: &str| has_applied && state.lookup(path).is_some();

@@ -32,12 +32,14 @@ impl World {
         let is_pressed = self.options.pressure > 0;
         let afterwards = if is_pressed { AFTER_PRESSURE } else { AFTERWARDS };
         self.run_until(faults + afterwards);
+        self.judge_lines();
         if self.options.greedy > 0 {
             self.judge_flood();
         }
         if self.options.has_probes() {
             self.judge_degradation();
         }
+        self.judge_placement();
         // Continue until every checker has checked something.
         let deadline = self.now.max(faults + AFTERWARDS) + DRILLS;
         while self.failure.is_none()

@@ -207,6 +207,14 @@ pub const BUGS: &[Bug] = &[
     bug_of_floods(Planted::NoWindow),
     bug_of_floods(Planted::SharePerSession),
     bug_of_floods(Planted::RunsReordered),
+    bug(Plant::Inside(Planted::UncommittedArchived), Promise::Archive, Scenario::Backups),
+    bug(Plant::Inside(Planted::ReplacedArchived), Promise::Archive, Scenario::Backups),
+    bug(Plant::Inside(Planted::DrainedToTheEnd), Promise::Placement, Scenario::Maintenance),
+    bug(Plant::Inside(Planted::MoveReversed), Promise::Placement, Scenario::Maintenance),
+    bug(Plant::Inside(Planted::CommitNotImplied), Promise::Acknowledged, Scenario::TornChanges),
+    bug(Plant::Inside(Planted::ObserversEditsCounted), Promise::Lines, Scenario::EditedLines),
+    bug(Plant::Inside(Planted::RollbackIgnored), Promise::Lines, Scenario::EditedLines),
+    bug(Plant::Inside(Planted::SoleVoterServes), Promise::Lines, Scenario::Growth),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.

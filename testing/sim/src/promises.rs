@@ -7,6 +7,7 @@
 pub(crate) mod access;
 pub(crate) mod acknowledged;
 pub(crate) mod answers;
+pub(crate) mod archive;
 pub(crate) mod at_rest;
 pub(crate) mod available;
 pub(crate) mod barrier;
@@ -31,11 +32,13 @@ pub(crate) mod freshness;
 pub(crate) mod history;
 pub(crate) mod keeper;
 pub(crate) mod lease;
+pub(crate) mod lines;
 pub(crate) mod majority;
 pub(crate) mod moved;
 pub(crate) mod multi;
 pub(crate) mod order;
 pub(crate) mod peer_message;
+pub(crate) mod placement;
 pub(crate) mod proxy_moves;
 pub(crate) mod proxy_silence;
 pub(crate) mod read_only;
@@ -171,6 +174,12 @@ promises! {
     Available = "available", "docs/reference/ensemble.md, stops and failures";
     /// A minority of slow disks delays no client, narrow links cause no election, and neither ends a connection.
     Unnoticed = "unnoticed", "decision 22";
+    /// The archived log holds only committed entries.
+    Archive = "archive", "docs/reference/log-and-snapshot.md, backup store";
+    /// Drains and moves of the leader take effect, and never leave clients without a server.
+    Placement = "placement", "decision 24";
+    /// The members follow the edited lines of a majority, and a growing ensemble serves only with one.
+    Lines = "lines", "decisions 23, 26";
     /// After the last fault, all clients are soon served again.
     Recovery = "recovery", "invariant 6a, liveness";
 }
@@ -217,6 +226,7 @@ pub(crate) struct Checkers {
     pub(crate) acknowledged: acknowledged::Acknowledged,
     pub(crate) model: model::Model,
     pub(crate) answers: answers::Answers,
+    pub(crate) archive: archive::Archive,
     pub(crate) at_rest: at_rest::AtRest,
     pub(crate) available: available::Available,
     pub(crate) barrier: barrier::Barrier,
@@ -238,10 +248,12 @@ pub(crate) struct Checkers {
     pub(crate) fifo: fifo::Fifo,
     pub(crate) freshness: freshness::Freshness,
     pub(crate) lease: lease::Lease,
+    pub(crate) lines: lines::Lines,
     pub(crate) majority: majority::Majority,
     pub(crate) moved: moved::Moved,
     pub(crate) multi: multi::Multi,
     pub(crate) order: order::Order,
+    pub(crate) placement: placement::Placement,
     pub(crate) proxy_moves: proxy_moves::ProxyMoves,
     pub(crate) proxy_silence: proxy_silence::ProxySilence,
     pub(crate) secrets: secrets::Secrets,
@@ -312,6 +324,9 @@ impl Checkers {
             Promise::Fairness => self.fairness.checks,
             Promise::Available => self.available.checks,
             Promise::Unnoticed => self.unnoticed.checks,
+            Promise::Archive => self.archive.checks,
+            Promise::Placement => self.placement.checks,
+            Promise::Lines => self.lines.checks,
         })
     }
 
@@ -459,6 +474,9 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         Promise::ProxyMoves | Promise::ProxySilence => !options.is_proxied,
         Promise::Fairness => options.greedy == 0,
         Promise::Unnoticed => !options.has_probes(),
+        Promise::Archive => !options.scenario.has_backups(),
+        Promise::Placement => !options.judges_placement(),
+        Promise::Lines => !options.scenario.edits_files() || options.servers == 1,
         _ => false,
     }
 }
@@ -478,6 +496,9 @@ mod tests {
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,
                 Promise::Unnoticed => options.has_probes(),
+                Promise::Archive => scenario.has_backups(),
+                Promise::Placement => options.judges_placement(),
+                Promise::Lines => scenario.edits_files(),
                 Promise::Available | Promise::Diagnosis => false,
                 Promise::Dates => !options.mix().has(Kind::WallJump),
                 Promise::Expiry
@@ -502,6 +523,8 @@ mod tests {
                         | Promise::Majority
                         | Promise::Lease
                         | Promise::Unnoticed
+                        | Promise::Placement
+                        | Promise::Lines
                 );
                 assert_eq!(idle(&checks, &alone).is_empty(), is_excused, "{scenario}");
             }

@@ -7,28 +7,30 @@ use std::sync::Arc;
 
 use ostler_engine::{
     AuthSettings, CleanerSettings, Core, CoreSettings, EnsembleView, Frontend, FrontendId, FrontendRequests,
-    FrontendSettings, FrontendStats, Inbox, Lease, ProxySupport, Recorder, RecorderSettings, Replica,
-    ReplicaSettings, SharedState,
+    FrontendSettings, FrontendStats, Inbox, Lease, PlacementSettings, ProxySupport, Recorder,
+    RecorderSettings, Replica, ReplicaSettings, SharedState,
 };
 use ostler_node::{
-    AppendQueue, CoreSchedule, DataPaths, LogCursors, LogPurge, LostData, Recovered, Rejoin,
-    SnapshotInProgress,
+    AppendQueue, ArchiveCursor, CoreSchedule, DataPaths, LinesWatch, LogCursors, LogPurge, LostData,
+    Recovered, Rejoin, SnapshotInProgress,
 };
 use ostler_replication::{
     EntryKind, LogEntry, LogRead, LogReadOutcome, Nodes, Recovered as LogTail, Replicator, SnapshotOffer,
 };
 use ostler_storage::{
-    DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, LogReader, SimDisk, SnapshotStore,
-    SnapshotTicket,
+    DataDir, ExpectIdentity, HardState, Identity, IncomingSnapshot, Log, LogOptions, LogReader, SimDisk,
+    SnapshotStore, SnapshotTicket,
 };
-use ostler_tree::{Member, Settings, State};
+use ostler_tree::{Member, ServerLines, Settings, State};
+use ostler_types::member::ServerSpec;
 use ostler_types::threshold::scaled;
 use ostler_types::time::Millis;
-use ostler_types::{LogIndex, NodeId};
+use ostler_types::{LogIndex, NodeId, ServerId};
 use ostler_wire::Limits;
 
 use crate::admission::AdmissionGate;
-use crate::bootstrap::{Discovering, line};
+use crate::backups::Archiver;
+use crate::bootstrap::Discovering;
 use crate::client::SUPER;
 use crate::faults::slow_minority::SlowDisk;
 use crate::interleaving::CoreSlot;
@@ -68,6 +70,18 @@ pub(crate) const SESSION_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 2_000..=40_
 pub(crate) struct Server {
     /// myid.
     pub(crate) id: u8,
+    /// The `server.N` lines of its configuration file.
+    pub(crate) lines: ServerLines,
+    /// Whether the core gets these lines.
+    pub(crate) follows_lines: bool,
+    /// Unset until an operator first starts the server.
+    pub(crate) is_installed: bool,
+    /// Set if clients may have written to it while it was another standalone server.
+    pub(crate) may_have_own_data: bool,
+    /// `ostler.leaderPriority`.
+    pub(crate) priority: u32,
+    /// Whether the last process was drained.
+    pub(crate) is_drained: bool,
     /// The disk's identity; a new disk has a new one.
     pub(crate) node: NodeId,
     /// Set if the disk is empty except for `node`, and belongs to no cluster yet.
@@ -159,6 +173,10 @@ pub(crate) enum CoreMessage {
         server: u8,
         cluster: u64,
     },
+    /// A server of another cluster has refused a connection.
+    OtherCluster {
+        server: u8,
+    },
     Unreachable {
         node: NodeId,
     },
@@ -170,6 +188,8 @@ pub(crate) enum CoreMessage {
     },
     FetchFailed(LogIndex),
     HandOver,
+    MoveLeader(Option<ServerId>),
+    SetDrained(bool),
 }
 
 /// An I/O worker thread.
@@ -242,6 +262,8 @@ pub(crate) struct Process {
     pub(crate) turns: CoreSchedule,
     pub(crate) log: Log,
     pub(crate) cursors: LogCursors,
+    pub(crate) archiver: Archiver,
+    pub(crate) lines: Option<LinesWatch>,
     /// Reads for lagging followers, each with the time at which the disk performs it.
     pub(crate) log_reads: VecDeque<(Micros, LogRead)>,
     pub(crate) purge: LogPurge,
@@ -299,6 +321,12 @@ impl Server {
     pub(crate) fn new(id: u8, bounds: ServerLimits, random: &mut Random) -> Server {
         Server {
             id,
+            lines: ServerLines::new(),
+            follows_lines: false,
+            is_installed: true,
+            may_have_own_data: false,
+            priority: PlacementSettings::default().priority,
+            is_drained: false,
             node: NodeId(random.number() | 1),
             disk: SimDisk::new(random.number()),
             has_log_dir: random.chance(30),
@@ -339,14 +367,33 @@ impl Server {
     ///
     /// # Errors
     /// The disk fails.
-    pub(crate) fn found(&mut self, cluster: u64, members: &BTreeMap<u8, NodeId>) -> Result<(), String> {
+    pub(crate) fn found(&mut self, cluster: u64, nodes: &BTreeMap<ServerId, NodeId>) -> Result<(), String> {
         self.cluster = cluster;
         let home = self.home();
-        let member = |(&id, &node): (&u8, &NodeId)| (id.into(), Member { node: Some(node), spec: line(id) });
-        let mut state = ostler_node::initial_state(members.iter().map(member).collect(), 7, BOOTSTRAP_MS);
+        let member = |(&id, spec): (&ServerId, &ServerSpec)| {
+            (id, Member { node: nodes.get(&id).copied(), spec: spec.clone() })
+        };
+        let mut state = ostler_node::initial_state(self.lines.iter().map(member).collect(), 7, BOOTSTRAP_MS);
         let data_dir = home.open().map_err(|error| error.to_string())?;
         ostler_node::write_initial_state(&data_dir, self.identity(), &mut state, home.log, 0)
             .map_err(|error| error.to_string())
+    }
+
+    /// Writes the data directory of a new standalone server.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub(crate) fn create_standalone(&mut self, cluster: u64) -> Result<(), String> {
+        self.cluster = cluster;
+        let home = self.home();
+        let data_dir = home.open().map_err(|error| error.to_string())?;
+        let created = data_dir.recover(ExpectIdentity::OrCreate(self.identity()), home.log);
+        created.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Replaces the disk with that of a stopped server.
+    pub(crate) fn take_disk(&mut self, other: Server) {
+        (self.disk, self.has_log_dir, self.node) = (other.disk, other.has_log_dir, other.node);
     }
 
     /// Replaces the disk with an empty one that belongs to no cluster.
@@ -407,11 +454,12 @@ impl Server {
         let lost = LostData::find(&self.disk, &self.home().data_dir, &mut || random.number() | 1);
         let lost = lost.map_err(|error| error.to_string())?;
         let rejoin = Rejoin::new((1..=voters).map(Into::into).collect(), lost.map(|lost| lost.why));
+        self.is_drained = self.home().is_drained().map_err(|error| error.to_string())?;
         let tail = &recovered.log_tail;
         let started_on = (tail.hard_state.term, tail.hard_state.vote.0, snapshot_index(&recovered));
         let mirror = log_after_snapshot(&recovered, &self.disk)?;
         let compared = snapshot_index(&recovered);
-        let membership = recovered.membership(true);
+        let membership = recovered.membership(!self.is_standalone());
         let Recovered { data_dir, state, log, log_tail, replayed, snapshots: store, offer, .. } = recovered;
         let replicator = self.replicator(log_tail, offer, membership, random)?;
         let now = self.clock.now(at);
@@ -460,13 +508,17 @@ impl Server {
         let replica = Replica::new(settings, state.clone(), inboxes).after_replay(replayed);
         let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
-            placement: Default::default(),
+            placement: PlacementSettings {
+                priority: self.priority,
+                is_drained: self.is_drained,
+                ..PlacementSettings::default()
+            },
             replicated,
             cleaner,
             expiry: self.bounds.expiry.clone(),
-            own_members: BTreeMap::new(),
-            adopts_all_lines: false,
-            is_standalone: false,
+            own_members: self.own_members(),
+            adopts_all_lines: self.follows_lines,
+            is_standalone: self.is_standalone(),
             queue_bytes,
             ensemble,
         };
@@ -481,7 +533,9 @@ impl Server {
             next_turn: NextTurn::default(),
             turns: CoreSchedule::new(TICK_MS, now),
             cursors: LogCursors::new(&log),
+            archiver: Archiver::new(ArchiveCursor::new(log.reader(1))),
             log_reads: VecDeque::new(),
+            lines: self.watch_lines(at),
             purge: LogPurge::default(),
             log,
             store,

@@ -107,6 +107,8 @@ impl World {
         if is_tick {
             self.purge_log(server);
             self.watch_membership(server);
+            self.may_archive(server);
+            self.check_lines(server);
         }
         let Server { clock, incarnation, process, .. } = &mut self.servers[server];
         let (Some(process), incarnation) = (process, *incarnation) else { return };
@@ -223,6 +225,7 @@ impl World {
                     self.discard_data(server, &why);
                 }
             }
+            CoreMessage::OtherCluster { server } => core.peer_in_other_cluster(server.into(), now),
             CoreMessage::Unreachable { node } => core.unreachable(node),
             CoreMessage::SnapshotWritten(offer) => core.snapshot_written(offer),
             CoreMessage::SnapshotFailed => core.snapshot_failed(),
@@ -234,6 +237,8 @@ impl World {
             CoreMessage::HandOver => {
                 core.hand_over();
             }
+            CoreMessage::MoveLeader(to) => self.move_leader(server, to),
+            CoreMessage::SetDrained(is_drained) => self.set_drained(server, is_drained),
         }
         Ok(())
     }
@@ -355,9 +360,10 @@ impl World {
 
     /// Returns whether servers may be removed from the membership in this run.
     pub(crate) fn changes_members(&self) -> bool {
-        [Kind::Reconfig, Kind::WipedDisk, Kind::OldDisk, Kind::FlippedBits, Kind::Diverge]
+        [Kind::Reconfig, Kind::TornChange, Kind::WipedDisk, Kind::OldDisk, Kind::FlippedBits, Kind::Diverge]
             .iter()
             .any(|&kind| self.faults.mix.has(kind))
+            || self.options.scenario.edits_files()
     }
 
     /// Returns whether a server can determine the time: most voters' clocks have been correct for a while, and if some
@@ -386,7 +392,8 @@ impl World {
     }
 
     fn persist(&mut self, server: usize, mut round: Persist) {
-        if !round.entries.is_empty() {
+        let is_foreign = self.is_foreign(server);
+        if !round.entries.is_empty() && !is_foreign {
             self.check_single_cluster(server);
         }
         let node = self.servers[server].node;
@@ -396,11 +403,12 @@ impl World {
         self.servers[server].process.as_mut().expect("the process is running").mirror(install, &entries);
         let written = entries
             .iter()
+            .filter(|_| !is_foreign)
             .try_for_each(|&(index, entry)| self.promises.history.written(server, index, entry));
         let term = round.hard_state.map(|hard_state| hard_state.term);
         self.promises.durable.handed(node.0, round.number, term, install, entries.iter().copied());
         self.check(written);
-        for (entry, &(index, known)) in round.entries.iter().zip(&entries) {
+        for (entry, &(index, known)) in round.entries.iter().zip(&entries).filter(|_| !is_foreign) {
             if let Some((stamp, expired)) =
                 self.promises.model.written(index, known, (entry.kind, &entry.data[..]), self.now)
             {
@@ -456,6 +464,9 @@ impl World {
         let stalled_until = self.servers[server].stalled_until;
         if stalled_until > self.now {
             return self.at_time(stalled_until, Event::LogDone { server, incarnation });
+        }
+        if self.tears_write(server) {
+            return;
         }
         let Server { disk, process, .. } = &mut self.servers[server];
         let process = process.as_mut().expect("the process is running");
@@ -633,7 +644,8 @@ impl World {
     pub(crate) fn observe_lag(&mut self, server: usize) {
         const ENTRIES: u64 = 100;
         let applied = |server: &Server| Some(server.process.as_ref()?.core.applied().0);
-        let newest = self.servers.iter().filter_map(applied).max();
+        let ours = (0..self.servers.len()).filter(|&other| !self.is_foreign(other));
+        let newest = ours.filter_map(|other| applied(&self.servers[other])).max();
         let machine = &self.servers[server];
         // Under load, a healthy disk may not keep up with a backlog limit of a few entries.
         let is_disk_behind = machine.bounds.backlog_bytes.is_some()
@@ -722,7 +734,8 @@ impl World {
                 && (self.servers[server].may_fail || self.may_close_for_refusals());
             let is_overtaken = closed.end == ConnectionEnd::Throttled && self.is_replay_overtaken(socket);
             let is_behind = closed.end == ConnectionEnd::LeaseOver && self.is_catching_up(server);
-            if !is_rude && !is_full && !is_overtaken && !is_behind {
+            let is_drained = self.promises.diagnosis.is_drain(server, (decided, closed.end));
+            if !is_rude && !is_full && !is_overtaken && !is_behind && !is_drained {
                 let result = self.promises.connections.closed(closed.end, decided, steady_since);
                 self.check(result);
             }

@@ -44,7 +44,12 @@ impl World {
             copy.lose(&newest);
             failure = "a power cut that destroys its newest snapshot";
         }
-        let why = match home.start(&mut SimStartup { home: &home, random, at: self.now }) {
+        let why = match home.start(&mut SimStartup {
+            home: &home,
+            random,
+            at: self.now,
+            discards_unused_data: false,
+        }) {
             Ok(StartupState::Data(data)) => {
                 let tail = &data.log_tail;
                 let log =

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt::Arguments;
 
 use ostler_engine::CoreStatus;
+use ostler_tree::ServerLines;
 
 use crate::bootstrap::declare_new_ensemble;
 use crate::client::Client;
@@ -16,6 +17,7 @@ use crate::program::Program;
 use crate::promises::{Checkers, Violation};
 use crate::proxy::Proxy;
 use crate::server::{CLUSTER, Server};
+use crate::server_lines::line;
 use crate::{Failure, Micros, Options, Outcome, Random, Scenario, Trace};
 
 /// The usual capacity of the send queue for a peer.
@@ -149,8 +151,8 @@ impl World {
     pub(crate) fn new(options: Options, trace: Trace) -> World {
         let mut random = Random::new(options.seed);
         let faults = Faults::new(&options, &mut random);
-        let spares = u8::from(faults.mix.has(Kind::Reconfig));
-        let servers: Vec<Server> = (1..=options.servers + spares)
+        let spares = u8::from(faults.mix.has(Kind::Reconfig) || faults.mix.has(Kind::EditLines));
+        let servers: Vec<Server> = (1..=options.servers + options.observers() + spares)
             .map(|id| Server::new(id, ServerLimits::of(&options), &mut random))
             .collect();
         // Usually ample, sometimes small enough to fill up.
@@ -204,16 +206,33 @@ impl World {
     /// Bootstraps a cluster, or leaves that to the servers, and starts them.
     fn begin_ensemble(&mut self) {
         let initial_members = usize::from(self.options.servers);
-        let is_bootstrapped = self.random.chance(70) || self.options.scenario == Scenario::LeaderChanges;
-        let members = self.servers[..initial_members].iter().map(|server| (server.id, server.node)).collect();
+        let is_bootstrapped = self.random.chance(70) || self.options.scenario == Scenario::LeaderChanges
+            // Servers with different files do not bootstrap.
+            || self.options.scenario == Scenario::EditedLines;
+        let (voters, listed) = (self.options.servers, self.options.servers + self.options.observers());
+        let lines: ServerLines = (1..=listed).map(|id| (id.into(), line(id, id <= voters))).collect();
+        for server in &mut self.servers {
+            server.lines.clone_from(&lines);
+            server.follows_lines = self.options.scenario.edits_files();
+            server.lines.entry(server.id.into()).or_insert_with(|| line(server.id, true));
+            if self.options.scenario == Scenario::Maintenance {
+                server.priority = self.random.pick(&[0, 1, 1, 2, 3]);
+            }
+        }
+        self.faults.edits.push(lines);
+        if self.options.scenario == Scenario::Growth {
+            return self.begin_standalone();
+        }
+        let members =
+            self.servers[..initial_members].iter().map(|server| (server.id.into(), server.node)).collect();
         for server in &mut self.servers[..initial_members] {
             server.is_uninitialized = !is_bootstrapped;
             if is_bootstrapped {
                 server.found(CLUSTER, &members).expect("a new disk can be used");
             }
         }
-        for spare in &mut self.servers[initial_members..] {
-            (spare.is_spare, spare.is_uninitialized) = (true, true);
+        for other in &mut self.servers[initial_members..] {
+            (other.is_spare, other.is_uninitialized) = (other.id > listed, true);
         }
         self.plant();
         // In some runs an initial member starts late, and an operator declares the ensemble new on another, so that it
@@ -280,6 +299,19 @@ impl World {
             self.dispatch(next.event);
         }
         self.now = self.now.max(end);
+    }
+
+    /// Runs until a condition holds, for at most `limit`. Returns whether it does.
+    pub(crate) fn eventually(&mut self, limit: Micros, mut holds: impl FnMut(&mut World) -> bool) -> bool {
+        const POLL_US: Micros = 100_000;
+        let deadline = self.now + limit;
+        while !holds(self) {
+            if self.now >= deadline || self.failure.is_some() {
+                return false;
+            }
+            self.run_until(self.now + POLL_US);
+        }
+        true
     }
 
     /// Schedules an event after a delay.

@@ -34,7 +34,7 @@ fn every_scenario_keeps_the_promises_and_the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn runs_under_pressure_keep_the_promises_and_are_repeated_by_their_seeds() {
-    for seed in 0..Scenario::ALL.len() as u64 {
+    for seed in 0..Scenario::rotation().len() as u64 {
         let options = Options::pressed(Scenario::pressed(seed), seed);
         assert_eq!(keeps_its_promises(options.clone()), keeps_its_promises(options));
     }
@@ -93,6 +93,17 @@ fn servers_restart_behind_the_entries_that_they_have_applied() {
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
     assert!(outcome.faults.contains_key(&Kind::LaggingPowerCut), "{:?}", outcome.faults);
     assert!(outcome.checks[&Promise::Unnoticed] > 0);
+}
+
+#[test]
+fn a_power_cut_keeps_two_membership_entries_without_their_commit_index() {
+    let is_torn = |seed| {
+        let options =
+            Options { servers: 3, programs: 0, is_tight: false, ..short(Scenario::TornChanges, seed) };
+        let outcome = run(options, false).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.why));
+        outcome.rare.contains_key("torn writes that kept two membership entries without their commit index")
+    };
+    assert!((0..20).any(is_torn));
 }
 
 #[test]

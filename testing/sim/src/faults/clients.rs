@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Picks a simulated client, as opposed to a program.
-    fn some_stock_client(&mut self) -> Option<usize> {
+    pub(super) fn some_stock_client(&mut self) -> Option<usize> {
         self.some_client().filter(|&client| self.program_of(client).is_none())
     }
 

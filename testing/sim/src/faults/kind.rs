@@ -87,5 +87,22 @@ named! {
         ClientMove = "client-move",
         /// Many clients are disconnected at once, and reconnect.
         Storm = "storm",
+        /// A power cut tears the write with which a server catches up on a change of two voters; a partition follows.
+        TornChange = "torn-change",
+        /// An operator drains a server, and usually undrains it later.
+        Drain = "drain",
+        /// An operator moves the leader, to a given server or to the best one.
+        MoveLeader = "move-leader",
+        /// An operator edits the `server.N` lines of some servers or of all, and restarts them.
+        EditLines = "edit-lines",
+        /// An operator takes the next step in turning a standalone server into an ensemble.
+        Grow = "grow",
+    }
+}
+
+impl Kind {
+    /// Returns the kinds from which random mixes are drawn. The later ones need the ensemble of their own scenario.
+    pub(super) fn general() -> impl Iterator<Item = Kind> {
+        Kind::ALL.iter().copied().filter(|&kind| kind <= Kind::Storm && kind != Kind::LeaderEnd)
     }
 }

@@ -5,7 +5,10 @@
 mod clients;
 mod disks;
 pub(crate) mod divergence;
+mod edits;
+mod growth;
 mod kind;
+mod maintenance;
 mod named;
 mod network;
 mod pressure;
@@ -13,6 +16,7 @@ mod processes;
 mod scenario;
 pub(crate) mod slow_minority;
 mod stop;
+mod torn_change;
 mod trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +27,10 @@ pub use trigger::{Trigger, TriggeredFault};
 
 use pressure::Pressure;
 
+use ostler_tree::ServerLines;
 use ostler_types::NodeId;
 
+use crate::server::CoreMessage;
 use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
 
@@ -61,6 +67,12 @@ pub(crate) enum Fault {
     Flood { client: usize, socket: usize },
     /// Close a client's old connection.
     CloseOld { socket: usize },
+    /// Take the next step of a torn change.
+    PollTornChange,
+    /// End a drain.
+    Undrain { server: usize },
+    /// Give a server the lines of an edit.
+    EditFile { server: usize, edit: usize },
 }
 
 /// State of the fault injector.
@@ -89,6 +101,9 @@ pub(crate) struct Faults {
     cuts: BTreeMap<(usize, usize), Micros>,
     /// Time of the last reconfig request.
     last_reconfig: Micros,
+    /// The initial `server.N` lines, and each edit of them.
+    pub(crate) edits: Vec<ServerLines>,
+    torn_change: Option<torn_change::TornChange>,
 }
 
 /// Active faults of a client.
@@ -134,6 +149,8 @@ impl Faults {
             client_faults: BTreeMap::new(),
             cuts: BTreeMap::new(),
             last_reconfig: 0,
+            torn_change: None,
+            edits: Vec::new(),
         }
     }
 
@@ -181,6 +198,11 @@ impl Kind {
                 | Diverge
                 | ClientMove
                 | HandOver
+                | TornChange
+                | Drain
+                | MoveLeader
+                | EditLines
+                | Grow
         )
     }
 }
@@ -302,6 +324,10 @@ impl World {
                 let now = self.now;
                 self.servers[server].clock.correct(now);
             }
+            Fault::EditFile { .. } if self.is_calm => {}
+            Fault::EditFile { server, edit } => self.edit_file(server, self.faults.edits[edit].clone()),
+            Fault::PollTornChange => self.poll_torn_change(),
+            Fault::Undrain { server } => self.send_to_core(server, CoreMessage::SetDrained(false)),
             Fault::Flood { client, socket } => self.flood(client, socket),
             Fault::CloseOld { socket } => {
                 if self.sockets[socket].at_client {
@@ -379,9 +405,9 @@ impl World {
     }
 
     pub(crate) fn leader(&self) -> Option<usize> {
-        self.servers
-            .iter()
-            .position(|server| server.process.as_ref().is_some_and(|process| process.core.is_leader()))
+        let leads =
+            |server: usize| self.servers[server].process.as_ref().is_some_and(|it| it.core.is_leader());
+        (0..self.servers.len()).find(|&server| leads(server) && !self.is_foreign(server))
     }
 
     /// Injects a fault, on `target` if it affects a single server. Returns whether that was possible.
@@ -439,6 +465,11 @@ impl World {
             Kind::ClientVanish => self.inject_client_vanish(),
             Kind::ClientMove => self.inject_client_move(),
             Kind::Storm => self.inject_storm(),
+            Kind::TornChange => self.inject_torn_change(),
+            Kind::Drain => self.inject_drain(),
+            Kind::MoveLeader => self.inject_move_leader(),
+            Kind::EditLines => self.inject_edit(),
+            Kind::Grow => self.inject_growth(),
         }
     }
 }

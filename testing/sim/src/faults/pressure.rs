@@ -74,7 +74,14 @@ impl Kind {
     pub(super) fn hits_all(self) -> bool {
         matches!(
             self,
-            Kind::PowerCut | Kind::LaggingPowerCut | Kind::NoQuorum | Kind::Partition | Kind::HandOver
+            Kind::PowerCut
+                | Kind::LaggingPowerCut
+                | Kind::NoQuorum
+                | Kind::Partition
+                | Kind::HandOver
+                | Kind::TornChange
+                | Kind::MoveLeader
+                | Kind::EditLines
         )
     }
 }

@@ -58,6 +58,16 @@ named! {
         Swarm = "swarm",
         /// A minority of the disks is slow, and loses power while it lags; links are narrow.
         Degraded = "degraded",
+        /// Two voters are added or removed while a server is down, and a power cut tears its next write.
+        TornChanges = "torn-changes",
+        /// An operator drains servers and moves the leader during other faults. Priorities differ, and there is an observer.
+        Maintenance = "maintenance",
+        /// Servers archive their logs while leaders are cut off, and slow disks still hold entries that were replaced.
+        Backups = "backups",
+        /// An operator edits the `server.N` lines, also halfway and back. There are two observers and a spare server.
+        EditedLines = "edited-lines",
+        /// A standalone server grows into an ensemble, whose other hosts may have run standalone too.
+        Growth = "growth",
     }
 }
 
@@ -211,13 +221,69 @@ const DEGRADED: &[(Kind, u32)] = &[
     (ClientMove, 5),
 ];
 
+const TORN_CHANGES: &[(Kind, u32)] =
+    &[(TornChange, 80), (Crash, 5), (CrashAtDisk, 3), (SlowDisk, 4), (BreakLink, 4), (HandOver, 4)];
+
+const MAINTENANCE: &[(Kind, u32)] = &[
+    (Drain, 30),
+    (MoveLeader, 30),
+    (Stop, 10),
+    (Crash, 10),
+    (CrashAtDisk, 3),
+    (Pause, 4),
+    (Isolate, 5),
+    (Block, 4),
+    (SlowServer, 4),
+    (SlowDisk, 4),
+    (ClientMove, 3),
+];
+
+const BACKUPS: &[(Kind, u32)] = &[
+    (Isolate, 30),
+    (Partition, 10),
+    (SlowMinority, 15),
+    (SlowDisk, 15),
+    (LaggingPowerCut, 5),
+    (Crash, 8),
+    (CrashAtDisk, 5),
+    (PowerCut, 2),
+    (Pause, 5),
+    (HandOver, 5),
+];
+
+const EDITED_LINES: &[(Kind, u32)] = &[
+    (EditLines, 50),
+    (Crash, 10),
+    (CrashAtEffect, 4),
+    (CrashAtDisk, 5),
+    (PowerCut, 2),
+    (Pause, 4),
+    (Isolate, 5),
+    (Partition, 4),
+    (BreakLink, 5),
+    (SlowDisk, 4),
+    (HandOver, 6),
+];
+
+const GROWTH: &[(Kind, u32)] = &[
+    (Grow, 70),
+    (Crash, 10),
+    (CrashAtEffect, 5),
+    (CrashAtDisk, 5),
+    (PowerCut, 3),
+    (Pause, 3),
+    (Isolate, 5),
+    (BreakLink, 5),
+    (SlowDisk, 4),
+];
+
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {
     let mut weights = BTreeMap::new();
     // Faults of a few kinds coincide more often than faults of many kinds.
     let share = random.pick(&[15, 30, 60]);
-    for &kind in Kind::ALL {
-        if kind != LeaderEnd && random.chance(share) {
+    for kind in Kind::general() {
+        if random.chance(share) {
             weights.insert(kind, random.between(1, 20) as u32);
         }
     }
@@ -227,9 +293,19 @@ fn swarm(random: &mut Random) -> Mix {
 }
 
 impl Scenario {
+    /// Returns the scenarios among which a seed chooses. The later ones run only by name, because a longer rotation would give
+    /// every recorded seed another meaning.
+    pub fn rotation() -> &'static [Scenario] {
+        &Scenario::ALL[..=Scenario::Degraded as usize]
+    }
+
+    pub(crate) fn rotates(self) -> bool {
+        Scenario::rotation().contains(&self)
+    }
+
     /// Returns the scenario for a seed; the scenarios rotate.
     pub fn of(seed: u64) -> Scenario {
-        Scenario::ALL[(seed % Scenario::ALL.len() as u64) as usize]
+        Scenario::rotation()[(seed % Scenario::rotation().len() as u64) as usize]
     }
 
     /// Returns the scenario for a seed under pressure. High latency is more frequent here, because much can happen
@@ -273,7 +349,31 @@ impl Scenario {
             Scenario::SlowDisks => mix(SLOW_DISKS, (10 * SECOND, 15 * SECOND), 0),
             Scenario::Swarm => swarm(random),
             Scenario::Degraded => mix(DEGRADED, (SECOND / 2, 4 * SECOND), 20),
+            Scenario::TornChanges => mix(TORN_CHANGES, (SECOND, 4 * SECOND), 10),
+            Scenario::Maintenance => mix(MAINTENANCE, (SECOND / 4, 3 * SECOND), 20),
+            Scenario::Backups => mix(BACKUPS, (SECOND / 4, 3 * SECOND), 30),
+            Scenario::EditedLines => mix(EDITED_LINES, (SECOND / 2, 5 * SECOND), 15),
+            Scenario::Growth => mix(GROWTH, (SECOND / 4, 3 * SECOND), 30),
         }
+    }
+
+    /// Returns the number of initial observers.
+    pub(crate) fn observers(self) -> u8 {
+        match self {
+            Scenario::TornChanges | Scenario::EditedLines => 2,
+            Scenario::Maintenance => 1,
+            _ => 0,
+        }
+    }
+
+    /// Returns whether an operator edits the `server.N` lines.
+    pub(crate) fn edits_files(self) -> bool {
+        matches!(self, Scenario::EditedLines | Scenario::Growth)
+    }
+
+    /// Returns whether servers archive their logs.
+    pub(crate) fn has_backups(self) -> bool {
+        matches!(self, Scenario::TornChanges | Scenario::Maintenance | Scenario::Backups)
     }
 
     /// Returns the extra latency of each message between servers.
@@ -331,7 +431,7 @@ impl Mix {
     /// Adds some faults of the chaos scenario and a few random ones, together about as likely as the existing faults.
     pub(crate) fn blend(&mut self, random: &mut Random) {
         let weight = (self.weights.values().sum::<u32>() / 8).max(1);
-        for &kind in Kind::ALL.iter().filter(|&&kind| kind != LeaderEnd) {
+        for kind in Kind::general() {
             let is_common = CHAOS.iter().any(|&(common, _)| common == kind);
             if random.chance(if is_common { 40 } else { 10 }) {
                 self.weights.entry(kind).or_insert(weight);
@@ -342,6 +442,11 @@ impl Mix {
     /// Returns whether the mix contains `kind`.
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.weights.get(&kind).is_some_and(|&weight| weight > 0)
+    }
+
+    /// Returns whether clients change the members.
+    pub(crate) fn reconfigures(&self) -> bool {
+        self.has(Reconfig) || self.has(TornChange)
     }
 
     /// Draws a kind, or `None` if the mix is empty.

@@ -378,7 +378,8 @@ impl World {
     pub(crate) fn dial(&mut self, from: usize, to: usize, number: u64) {
         let path = self.links.path(from, to);
         let is_up = path.link % 2 == 1;
-        if path.dial != number || is_up || self.servers[from].process.is_none() {
+        let machine = &self.servers[from];
+        if path.dial != number || is_up || machine.process.is_none() || machine.is_standalone() {
             return;
         }
         path.attempts += 1;
@@ -392,7 +393,7 @@ impl World {
         if silent || [from, to].iter().any(|&server| self.servers[server].paused_until > self.now) {
             return self.dial_at(from, to, CONNECT_TIMEOUT_US);
         }
-        if self.servers[to].process.is_none() {
+        if self.servers[to].process.is_none() || self.servers[to].is_standalone() {
             // The connection is refused, or the peer is uninitialized and takes no frames.
             let is_gone = self.servers[to].discovering.is_none();
             if is_gone && let Some(node) = self.links.path(from, to).missed.take() {
@@ -405,6 +406,9 @@ impl World {
         if self.servers[from].cluster != self.servers[to].cluster {
             let (server, cluster) = (self.servers[from].id, self.servers[from].cluster);
             self.send_to_core(to, CoreMessage::Elsewhere { server, cluster });
+            if self.servers[from].follows_lines {
+                self.send_to_core(from, CoreMessage::OtherCluster { server: self.servers[to].id });
+            }
             return self.dial_at(from, to, pause);
         }
         let (node, there) = (self.servers[from].node, self.servers[to].incarnation);

@@ -135,6 +135,22 @@ pub enum Planted {
     BarrierOfFormerConnection,
     /// Sessions of a server that lost contact get no grace period from its last report.
     LastReportIgnored,
+    /// A backup takes every entry on the server's disk.
+    UncommittedArchived,
+    /// A backup takes the entries up to the last applied one from a disk that may still hold those that they replace.
+    ReplacedArchived,
+    /// A drained server does not serve again when no other server does.
+    DrainedToTheEnd,
+    /// Priorities reverse a move of the leader.
+    MoveReversed,
+    /// A restarted server trusts its stored commit index, although a later membership entry proves a higher one.
+    CommitNotImplied,
+    /// The edited files of observers count towards the majority of the voters.
+    ObserversEditsCounted,
+    /// A voter whose file was never edited does not support the edit that restores that file on the others.
+    RollbackIgnored,
+    /// A former standalone server serves before the other voters in its file have joined.
+    SoleVoterServes,
 }
 
 /// A set of bugs in the product's code.

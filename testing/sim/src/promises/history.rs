@@ -69,6 +69,11 @@ impl History {
         }
     }
 
+    /// Returns the term and hash of an entry, if a server has applied it.
+    pub(crate) fn entry(&self, index: u64) -> Option<(u64, u64)> {
+        self.entries.get(&index).copied()
+    }
+
     /// The entries applied after `index`.
     pub(crate) fn entries_after(&self, index: u64) -> impl Iterator<Item = (u64, (u64, u64))> {
         self.entries.range(index + 1..).map(|(&index, &entry)| (index, entry))

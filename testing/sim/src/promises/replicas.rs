@@ -143,6 +143,9 @@ pub(crate) fn members_of(membership: &Membership) -> Members {
     let pending = membership.pending.as_ref().map(|pending| Pending {
         begun: pending.begun.0,
         goal: match &pending.change {
+            PendingChange::Reconfig { id, target } if id.session == SessionId::NONE => {
+                Goal::Lines(servers(target))
+            }
             PendingChange::Reconfig { id, target } => {
                 let (session, generation, sequence) = (id.session, id.generation.0, id.sequence.0);
                 Goal::Servers(Position { session, generation, sequence }, servers(target))

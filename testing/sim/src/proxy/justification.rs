@@ -67,6 +67,7 @@ impl World {
                 machine.paused_until.max(machine.stalled_until).max(self.cut_from(proxy.client, server));
             until <= now
                 && machine.slow_disk.until <= now
+                && !machine.is_drained
                 && machine.process.as_ref().is_some_and(|process| {
                     process.core.is_serving()
                         && !process.stopping

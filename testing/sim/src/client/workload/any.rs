@@ -13,7 +13,6 @@ use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, SetWatches};
 use super::{EPHEMERALS, Purpose};
 use crate::Random;
 use crate::client::CREDENTIALS;
-use crate::faults;
 use crate::world::World;
 
 /// Parent for random requests. Its descendants are deleted and recreated, possibly with another create mode.
@@ -289,7 +288,7 @@ impl World {
                 persistent_recursive: Vec::new(),
             },
             // In such runs only the faults change the membership.
-            OpCode::Reconfig if self.faults.mix.has(faults::Kind::Reconfig) => return,
+            OpCode::Reconfig if self.faults.mix.reconfigures() => return,
             OpCode::Reconfig => Request::Reconfig {
                 joining: Some(
                     generator.random.pick(&["server.1=a:1:2;3", "server.1000=a:1:2;3", "nonsense"]).into(),

@@ -3,6 +3,7 @@
 use ostler_wire::Request;
 
 use super::Purpose;
+use crate::server_lines::line;
 use crate::world::World;
 
 impl World {
@@ -29,7 +30,22 @@ impl World {
         } else {
             Request::Reconfig { joining: list(joining), leaving: list(leaving), new_members: None, config_id }
         };
+        self.send_reconfig(client, &request);
+    }
+
+    /// Sends a reconfig that makes these servers voters, or observers.
+    pub(crate) fn change_roles(&mut self, client: usize, servers: &[usize], votes: bool) {
+        let ids = servers.iter().map(|&server| self.servers[server].id);
+        let lines: Vec<String> = ids.map(|id| format!("server.{id}={}", line(id, votes))).collect();
+        let joining = Some(lines.join(",").into());
+        self.send_reconfig(
+            client,
+            &Request::Reconfig { joining, leaving: None, new_members: None, config_id: -1 },
+        );
+    }
+
+    fn send_reconfig(&mut self, client: usize, request: &Request<'_>) {
         self.note(format_args!("c{client} asks for {request:?}"));
-        self.request(client, Purpose::Reconfigure, &request);
+        self.request(client, Purpose::Reconfigure, request);
     }
 }

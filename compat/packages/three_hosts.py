@@ -64,7 +64,9 @@ def make_hosts(made: Path, debian: Path, room: Path) -> None:
         root = make_copy(made, debian, room / name)
         shell(f"ip netns add {name}; ip link add {name} type veth peer name eth0 netns {name}; ip link set {name} master lan up")
         shell(f"ip -n {name} address add {NETWORK}.{number}/24 dev eth0; ip -n {name} link set eth0 up; ip -n {name} link set lo up")
-        names = "".join(f"{NETWORK}.{other} zk{other}\n" for other in (1, 2, 3))
+        # Debian gives a host's own name this address. The server then listens on loopback, and can only dial out.
+        names = "127.0.1.1 zk3\n" if number == 3 else ""
+        names += "".join(f"{NETWORK}.{other} zk{other}\n" for other in (1, 2, 3) if (number, other) != (3, 3))
         (root / "etc/hosts").unlink(missing_ok=True)
         (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
         HOSTS.append(Host(number, root))

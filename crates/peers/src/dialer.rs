@@ -17,12 +17,11 @@ use crate::frame::FrameReader;
 use crate::handshake::{self, Answer, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use crate::links::{LinkEnd, LinkQueue, LinkedPeer};
-use crate::offering::{self, Contact};
-use crate::offers::{Offer, Origin, REDIAL_INTERVAL, Route};
+use crate::offers::{OFFER_VERSION, Offer, Origin, REDIAL_INTERVAL, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, tls};
+use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, loopback, tls};
 
 /// The backoff starts at zero, continues with this value, and doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -45,6 +44,30 @@ pub(crate) struct Dialer {
     /// The node whose link was lost, until it is known whether its process has exited.
     missed: Option<u64>,
     contact: Rc<Cell<Contact>>,
+}
+
+/// The outcome of the last dial to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contact {
+    None,
+    /// The server answered, and may take offers.
+    Current,
+    /// The server answered with a version that has no offers.
+    Older,
+}
+
+impl Contact {
+    pub fn of(dialed: &Result<OutboundConnection, DialError>) -> Contact {
+        match dialed {
+            Ok(connection) if connection.version >= OFFER_VERSION => Contact::Current,
+            Ok(_) => Contact::Older,
+            // This server may lack the secret because it cannot be dialed. A refusal states no version.
+            Err(DialError::RefusedByThem { refusal, .. }) if refusal.code == RefusalCode::Unproven => {
+                Contact::Current
+            }
+            Err(_) => Contact::None,
+        }
+    }
 }
 
 /// Outcome of a connection attempt.
@@ -128,18 +151,13 @@ impl Dialer {
         }
     }
 
-    /// Runs until it is aborted or the server stops.
-    pub async fn run(self) {
-        let (shared, target, contact) =
-            (Rc::clone(&self.shared), Rc::clone(&self.target), Rc::clone(&self.contact));
-        tokio::select! {
-            biased;
-            () = self.keep_linked() => {}
-            never = offering::run(&shared, &target, &contact) => match never {},
-        }
+    /// Returns the outcome of the last dial, which the dialer keeps current.
+    pub fn contact(&self) -> Rc<Cell<Contact>> {
+        Rc::clone(&self.contact)
     }
 
-    async fn keep_linked(mut self) {
+    /// Runs until it is aborted or the server stops.
+    pub async fn run(mut self) {
         loop {
             let began = Instant::now();
             let pause = match self.attempt().await {
@@ -547,7 +565,7 @@ pub(crate) async fn connect_to_any(
             AddressSource::Unverified
         };
         for address in found.addresses.into_iter().filter(|&address| Some(address) != tried) {
-            offering::check_listener(shared, target.server_id, address);
+            loopback::check_listener(shared, target.server_id, address);
             match connect_to(shared, target.server_id, address, source, purpose).await {
                 Ok(connection) => return Ok(connection),
                 Err(error @ DialError::SecretSent { .. }) => return Err(error),

@@ -18,6 +18,7 @@ use crate::dialer::Dialer;
 use crate::hello::Myself;
 use crate::listeners::Listeners;
 use crate::membership::PeerTarget;
+use crate::offering;
 use crate::request::{self, Request};
 use crate::shared::{Answering, Shared};
 use crate::snapshot_transfer::{self, Fetch};
@@ -147,7 +148,7 @@ impl Dialers {
         let server_id = target.server_id;
         let target = Rc::new(RefCell::new(target));
         let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), wake_dialer);
-        let task = spawn_local(dialer.run());
+        let task = spawn_local(offering::run_beside(dialer, Rc::clone(&self.shared), Rc::clone(&target)));
         self.running.insert(server_id, Dialing { target, task });
     }
 }

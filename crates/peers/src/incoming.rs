@@ -22,7 +22,7 @@ use crate::proof::{self, Mac, Transcript};
 use crate::request_connection::RequestConnection;
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerStatus, certificate, offering, request, snapshot_transfer, tls};
+use crate::{PeerEvent, PeerStatus, certificate, request, snapshot_transfer, tls};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
@@ -328,7 +328,7 @@ async fn receive_frames(
             server = server_id.get(),
             "server {server_id} cannot connect to this server, and uses connections that this server opens; unless \
              that is intended, {}",
-            offering::REMEDY
+            offers::REMEDY
         );
     }
     let (is_proven, is_resumable) = (reader.frames.is_marked(), reader.version >= FRAGMENTS_VERSION);

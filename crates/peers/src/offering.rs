@@ -3,7 +3,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,10 +10,10 @@ use ostler_types::ServerId;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::dialer::{DialError, OutboundConnection, connect_to_any};
+use crate::dialer::{Contact, DialError, Dialer, connect_to_any};
 use crate::frame::FrameReader;
 use crate::hello::{MAX_GREETING_BYTES, Purpose, RefusalCode};
-use crate::offers::OFFER_VERSION;
+use crate::offers::REMEDY;
 use crate::shared::{Shared, Subject};
 use crate::{PeerEvent, PeerTarget, incoming};
 
@@ -25,36 +24,18 @@ const CHECKS_BEFORE_OFFER: u32 = 2;
 /// Number of such checks before a peer that takes no offers is reported. It may be loading its data.
 const CHECKS_BEFORE_REPORT: u32 = 10;
 
-/// The remedy for a server that its peers cannot dial.
-pub(crate) const REMEDY: &str =
-    "check that this server listens on the address in its server.N line and that no firewall blocks it";
-
-/// The outcome of the last dial to a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contact {
-    None,
-    /// The server answered, and may take offers.
-    Current,
-    /// The server answered with a version that has no offers.
-    Older,
-}
-
-impl Contact {
-    pub fn of(dialed: &Result<OutboundConnection, DialError>) -> Contact {
-        match dialed {
-            Ok(connection) if connection.version >= OFFER_VERSION => Contact::Current,
-            Ok(_) => Contact::Older,
-            // This server may lack the secret because it cannot be dialed. A refusal states no version.
-            Err(DialError::RefusedByThem { refusal, .. }) if refusal.code == RefusalCode::Unproven => {
-                Contact::Current
-            }
-            Err(_) => Contact::None,
-        }
+/// Runs the dialer, and offers connections beside it, until it is aborted or the server stops.
+pub(crate) async fn run_beside(dialer: Dialer, shared: Rc<Shared>, target: Rc<RefCell<PeerTarget>>) {
+    let contact = dialer.contact();
+    tokio::select! {
+        biased;
+        () = dialer.run() => {}
+        never = keep_offering(&shared, &target, &contact) => match never {},
     }
 }
 
 /// Keeps one unused connection open to the target while that has no link of its own to this server.
-pub(crate) async fn run(
+async fn keep_offering(
     shared: &Rc<Shared>,
     target: &RefCell<PeerTarget>,
     contact: &Cell<Contact>,
@@ -118,41 +99,4 @@ fn report_older(shared: &Shared, server_id: ServerId) -> bool {
         );
     }
     is_linked
-}
-
-/// Warns, once, if this server listens only on loopback although a peer's name has resolved to another host.
-pub(crate) fn check_listener(shared: &Shared, server_id: ServerId, address: SocketAddr) {
-    let ip = address.ip().to_canonical();
-    if !ip.is_loopback()
-        && !ip.is_unspecified()
-        && let Some(own) = shared.loopback_listener.take()
-    {
-        tracing::warn!(
-            "this server listens for other servers only on the loopback address {own}, but server {server_id} is at \
-             {address} and cannot connect to that; remedy: if /etc/hosts maps this host's name to a loopback address, \
-             as on Debian, map it to the address that the other servers use, or set quorumListenOnAllIPs=true"
-        );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ostler_platform::testing::Log;
-
-    use super::*;
-
-    #[test]
-    fn a_loopback_listener_is_reported_once_if_a_peer_is_on_another_host() {
-        let (log, (shared, _events)) = (Log::start(), crate::tests::shared());
-        shared.loopback_listener.set(Some(([127, 0, 1, 1], 2888).into()));
-        for (id, ip) in [(2, [127, 0, 0, 1]), (3, [0; 4]), (4, [192, 0, 2, 4]), (5, [192, 0, 2, 5])] {
-            check_listener(&shared, id.into(), (ip, 2888).into());
-        }
-        let text = log.text();
-        assert_eq!(text.matches("quorumListenOnAllIPs=true").count(), 1, "{text}");
-        assert!(
-            text.contains("loopback address 127.0.1.1:2888, but server 4 is at 192.0.2.4:2888"),
-            "{text}"
-        );
-    }
 }

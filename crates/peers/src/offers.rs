@@ -13,15 +13,12 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use ostler_tls::host_names;
 use ostler_types::ServerId;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::Notify;
 
 use crate::hello::{Myself, Refusal, RefusalCode};
-use crate::membership::PeerAddress;
 use crate::secret::SECRET_FILE;
-use crate::shared::Shared;
 use crate::socket::Stream;
 
 /// First protocol version with offered connections.
@@ -31,6 +28,10 @@ pub(crate) const REDIAL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after a failed dial for which an offer is used without dialing first: [`REDIAL_INTERVAL`], a connect timeout and
 /// a margin. It ends, so that a stream of offers cannot keep this server from the address.
 const RECENT_FAILURE: Duration = Duration::from_secs(4);
+
+/// The remedy for a server that its peers cannot dial.
+pub(crate) const REMEDY: &str =
+    "check that this server listens on the address in its server.N line and that no firewall blocks it";
 
 /// Which end opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +53,11 @@ pub(crate) struct Offer {
 pub(crate) struct Origin {
     pub address: SocketAddr,
     /// The source is an IP address of the server's `server.N` line, and has a certificate if a dial would get one.
-    is_at_home: bool,
+    pub is_at_home: bool,
     /// The certificate names the host of that line, without a wildcard.
-    is_certified: bool,
+    pub is_certified: bool,
     /// The line is in the membership, not only in the configuration.
-    is_member: bool,
+    pub is_member: bool,
 }
 
 /// The servers that this one has failed to dial since its last success.
@@ -80,38 +81,9 @@ struct OfferedLink {
 }
 
 impl Origin {
-    pub fn of(shared: &Shared, stream: &Stream, address: SocketAddr, server_id: ServerId) -> Origin {
-        let homes = shared.membership.homes(server_id);
-        let certificate = match stream {
-            Stream::Plain(_) => None,
-            Stream::Tls(encrypted) => encrypted.certificate(),
-        };
-        let needs_certificate = shared.settings.tls.as_ref().is_some_and(|tls| tls.connects);
-        let names = certificate.map(host_names).unwrap_or_default();
-        // The failing dials keep these results current, so a connection from a stranger causes no lookup.
-        let is_source = |home: &PeerAddress| {
-            let found = shared.resolver.current(home);
-            found.iter().any(|found| found.ip().to_canonical() == address.ip().to_canonical())
-        };
-        Origin {
-            address,
-            is_at_home: homes.iter().any(is_source) && (certificate.is_some() || !needs_certificate),
-            is_certified: homes
-                .iter()
-                .any(|home| names.iter().any(|name| name.eq_ignore_ascii_case(&home.host))),
-            is_member: homes.iter().any(|home| shared.is_home(server_id, home)),
-        }
-    }
-
     /// Whether a server without a secret may learn its cluster and that cluster's secret from this connection.
     pub fn identifies_host(&self) -> bool {
         self.is_at_home || self.is_certified
-    }
-
-    /// Whether the secret may be sent to the process `to` on this connection.
-    pub fn may_receive_secret(&self, shared: &Shared, to: &Myself) -> bool {
-        let is_linked = shared.links.linked.lock().contains_key(&to.server_id);
-        self.continues(shared.offers.by_server.borrow().get(&to.server_id), to, is_linked)
     }
 
     fn continues(&self, server: Option<&Unreachable>, to: &Myself, is_linked: bool) -> bool {
@@ -152,6 +124,11 @@ impl Offers {
         if let Some(server) = self.by_server.borrow_mut().get_mut(&peer.server_id) {
             server.last_link = Some(OfferedLink { source, incarnation: peer.incarnation, is_proven });
         }
+    }
+
+    /// Whether the secret may be sent to the process `to` on a connection from `origin`.
+    pub fn allow_secret(&self, origin: &Origin, to: &Myself, is_linked: bool) -> bool {
+        origin.continues(self.by_server.borrow().get(&to.server_id), to, is_linked)
     }
 
     pub fn are_wanted(&self, server_id: ServerId) -> bool {

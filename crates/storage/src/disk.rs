@@ -244,7 +244,10 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path, note: &str) -> Result<Box<dyn DiskLock>, LockError> {
-        let mut file = private_file().read(true).write(true).create(true).truncate(false).open(path)?;
+        // Root may run a command on a directory in which the service's user could link the lock to any file.
+        let mut options = private_file();
+        options.custom_flags(rustix::fs::OFlags::NOFOLLOW.bits().cast_signed());
+        let mut file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         let mut tries = 0;
         let lock = loop {
             file = match FileLock::try_new(file) {
@@ -372,6 +375,16 @@ mod tests {
     }
 
     #[cfg(target_os = "linux")]
+    #[test]
+    fn a_lock_follows_no_symbolic_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, other] = ["lock", "other"].map(|name| dir.path().join(name));
+        fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, &path).unwrap();
+        assert!(RealDisk.lock(&path, "note").is_err());
+        assert_eq!(fs::read_to_string(other).unwrap(), "kept");
+    }
+
     #[test]
     fn a_file_system_without_directory_sync_is_usable() {
         let proc = Path::new("/proc");

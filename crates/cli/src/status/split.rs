@@ -18,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const REMEDY: &str = "Each has its own data, so a lock can be granted twice. If they should be one ensemble, choose the data to \
     keep. Stop the servers that have other data, move the directory `ostler` (ZooKeeper: `version-2`) out of their dataDir and \
-    dataLogDir, and start them with the server.N lines of the ensemble.";
+    dataLogDir, and start them with the server.N lines of the ensemble. If two addresses lead to the same server, list only \
+    one.";
 
 /// Returns a problem if the servers belong to different clusters, or if several of them lead for longer than an election
 /// explains. Otherwise it may replace `answers` with a later sample.

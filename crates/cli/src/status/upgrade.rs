@@ -77,7 +77,10 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
     settle(access, &mut sample, time_limit).await;
     if sample.may_hide_faults() && verdict::reasons(&sample).is_empty() {
         tokio::time::sleep_until(written + DETECTION_TIME).await;
+        // Another write, because a disk may have failed during the wait.
+        members::find(access, servers, time_limit).await;
         sample.refresh(access, time_limit).await;
+        sample = Sample::new(sample.answers, sample.stopped);
         settle(access, &mut sample, time_limit).await;
         sample.read_older_links(access, time_limit).await;
     }

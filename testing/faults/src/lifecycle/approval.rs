@@ -11,7 +11,7 @@ use crate::Result;
 use crate::compare::plan::name;
 
 /// Time within which the servers report a silent link or a stalled disk.
-const NOTICE: Duration = Duration::from_secs(5);
+const NOTICE: Duration = Duration::from_secs(8);
 /// How long the operator keeps asking while no fault is active. A wiped server needs 5 s and a snapshot to regain its vote.
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -14,7 +14,7 @@ from shlex import quote
 from typing import TYPE_CHECKING
 
 from inside import CONFIGURATION, DATA, PACKAGES, PATIENCE_S, make_copy, report, shell
-from kazoo.client import KazooClient
+from kazoo.client import KazooClient  # type: ignore[import-not-found]
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -232,9 +232,8 @@ async fn accept_handshake(
         match offer {
             // The only use of such an offer is to deliver the secret.
             Some(origin) if lacks_secret && shared.trust.secret_to_deliver().is_some() => {
-                if !origin.may_receive_secret(shared, &hello.from) {
-                    return Err(offers::secret_refusal(hello.from.server_id));
-                }
+                let is_allowed = origin.may_receive_secret(shared, &hello.from);
+                is_allowed.then_some(()).ok_or_else(|| offers::secret_refusal(hello.from.server_id))?;
             }
             _ if common.is_none() => shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?,
             _ => {}

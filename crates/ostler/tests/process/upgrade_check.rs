@@ -45,13 +45,18 @@ fn no_server_is_stopped_while_the_members_change() {
     let mut ensemble = Ensemble::new(4);
     ensemble.form(&[1, 2, 3], "");
     let first = ensemble.address(1).to_string();
+    ensemble.configure(4, &[1, 2, 3, 4].map(|id| (id, "participant")), "");
+    ensemble.start(4);
+    ensemble.wait_for_log(4, "add it with reconfig");
+    ensemble.signal(4, rustix::process::Signal::STOP);
     std::thread::scope(|scope| {
-        // Server 4 has not been started: the change waits for it, for some seconds.
+        // Server 4 has just been heard: the change waits for it, for some seconds.
         let change = scope.spawn(|| ensemble.add(1, 4, "participant"));
         wait_for("the change", || {
             let (status, answer) = check(&first, &[]);
             status == 1 && reasons(&answer).contains("A membership change is in progress.")
         });
+        ensemble.signal(4, rustix::process::Signal::CONT);
         // The outcome of the change does not matter.
         drop(change.join().unwrap());
     });

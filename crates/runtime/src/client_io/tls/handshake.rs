@@ -166,6 +166,9 @@ pub struct HandshakeThread {
 
 /// A handshake in progress.
 struct Handshake {
+    /// `None` once the client is refused and the connection only lingers. It is dropped before the socket, so that a client that
+    /// sees the close is no longer counted.
+    progress: Option<InProgress>,
     stream: TcpStream,
     peer: SocketAddr,
     place: ConnectionPermit,
@@ -173,8 +176,6 @@ struct Handshake {
     /// `None` until the first bytes arrive, so that a silent connection costs little.
     encryption: Option<TlsStream>,
     deadline: MonoTime,
-    /// `None` once the client is refused and the connection only lingers.
-    progress: Option<InProgress>,
 }
 
 /// Progress of a handshake after a read.

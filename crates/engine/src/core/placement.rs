@@ -116,6 +116,7 @@ impl Core {
     /// Makes this server give up its clients and leadership, or reverses that. Returns `false`, without effect, if no other
     /// server could take the clients.
     pub fn set_drained(&mut self, is_drained: bool, now: MonoTime) -> bool {
+        self.observe_lags(now);
         let view = self.service_view(now);
         let slow = self.settings.placement.slow_request;
         let own = view.member(view.own).map_or(Millis::ZERO, |own| own.report.times.total());

@@ -50,6 +50,10 @@ impl DiskLags {
         self.committed.rotate_left(1);
         self.committed[LAG_INTERVALS] = committed;
     }
+
+    pub(super) fn is_any_catching_up(&self) -> bool {
+        self.disks.values().any(|lag| matches!(lag, Lag::CatchingUp))
+    }
 }
 
 impl Core {

@@ -130,3 +130,31 @@ fn a_server_is_not_drained_in_favour_of_one_that_does_not_count() {
     let now = world.now;
     assert!(!world.core(1).set_drained(true, now));
 }
+
+#[test]
+fn a_new_leader_counts_a_follower_as_soon_as_it_has_answered() {
+    for ticks in [0, 1] {
+        let mut world = World::led_by_first(3);
+        world.pass(Millis(2_500));
+        let now = world.now;
+        assert!(world.core(1).set_drained(true, now));
+        world.cut.insert((2, 3));
+        world.core(1).replicator.transfer_leadership(NodeId(2));
+        world.settle();
+        world.pass(TICK_MS);
+        assert!(world.core(2).is_leader());
+        assert_eq!(world.survival(2).fault(3), Some(Fault::Lagging));
+
+        world.cut.clear();
+        while world.core(2).replicator.progress().iter().any(|peer| peer.matched == LogIndex(0)) {
+            world.pass(TICK_MS);
+        }
+        world.pass(TICK_MS * ticks);
+        let now = world.now;
+        assert!(if ticks == 0 {
+            world.core(2).set_drained(true, now)
+        } else {
+            world.survival(2).counting() == 3
+        });
+    }
+}

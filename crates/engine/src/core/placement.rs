@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use ostler_replication::PeerProgress;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
@@ -134,10 +135,10 @@ impl Core {
     /// Transfers leadership to the best voter, before shutdown. Returns whether a transfer is in progress. Call repeatedly
     /// until it returns `false`.
     pub fn hand_over(&mut self) -> bool {
-        if !self.replicator.may_propose() {
-            return self.longest_log().is_some();
-        }
         let now = self.stalls.due();
+        if !self.replicator.may_propose() {
+            return self.longest_log(now).is_some();
+        }
         let Some(node) = self.any_successor(now) else { return false };
         // A successor of lower priority must not return leadership to a server that is about to stop.
         self.placement.stopping_until = now + TRANSFER_MS;
@@ -148,20 +149,20 @@ impl Core {
 
     /// Returns the best candidate, or else the voter with the longest log.
     pub(super) fn any_successor(&self, now: MonoTime) -> Option<NodeId> {
-        let longest = self.longest_log()?;
+        let longest = self.longest_log(now)?;
         let view = self.service_view(now);
         let best = self.succession(&view).and_then(|succession| succession.best(succession.candidates()));
         Some(best.map_or(longest, |member| member.node))
     }
 
     /// Returns the connected voter with the longest log, if this server leads.
-    fn longest_log(&self) -> Option<NodeId> {
-        let is_up = |node| self.links.get(&node).is_some_and(|link| link.up);
-        let voters = self
-            .replicator
-            .progress()
-            .into_iter()
-            .filter(|peer| peer.voter && peer.active && is_up(peer.node));
+    fn longest_log(&self, now: MonoTime) -> Option<NodeId> {
+        // Raft clears `active` at each check of the quorum.
+        let is_running = |peer: &PeerProgress| {
+            let link = self.links.get(&peer.node);
+            link.is_some_and(|link| link.up && (peer.active || now.since(link.heard) < RESPONSIVE_MS))
+        };
+        let voters = self.replicator.progress().into_iter().filter(|peer| peer.voter && is_running(peer));
         Some(voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node)
     }
 

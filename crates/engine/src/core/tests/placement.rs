@@ -161,6 +161,18 @@ fn a_drained_server_gives_up_leadership_and_serves_only_as_the_last_resort() {
 }
 
 #[test]
+fn a_stopping_leader_has_a_successor_after_every_tick() {
+    let mut world = World::measured();
+    for tick in 0..20 {
+        world.now += TICK_MS;
+        let now = world.now;
+        (1..=3).for_each(|node| world.core(node).tick(now));
+        assert!(world.core(1).any_successor(now).is_some(), "{tick}");
+        world.settle();
+    }
+}
+
+#[test]
 fn a_stopping_leader_chooses_by_priority_and_does_not_get_leadership_back() {
     for (priorities, successor) in [([9, 1, 2], 3), ([9, 0, 0], 2)] {
         let mut world = World::measured();

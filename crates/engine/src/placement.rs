@@ -84,6 +84,8 @@ pub enum TransferReason {
     Handicap(Handicap),
     #[error("its disk is full or not responding")]
     Disk,
+    #[error("the edited server.N lines do not list it")]
+    Unlisted,
 }
 
 /// The reason why a member cannot become the leader now. It displays as a clause about that member.

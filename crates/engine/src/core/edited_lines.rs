@@ -82,7 +82,16 @@ impl Core {
         let reachable = voters().filter(|&(&server, _)| self.is_reachable(members, server, now)).count();
         // A server of an earlier release that is down now is refused when it returns.
         let is_understood = self.links.values().all(|link| !link.up || link.version >= LINES_VERSION);
-        if reachable <= voters().count() / 2 || !is_understood || !is_enabled {
+        if !is_understood || !is_enabled {
+            return;
+        }
+        if reachable <= voters().count() / 2 {
+            // New servers contact only the servers in their lines, so a leader that is about to leave cannot see them.
+            let own = members.server_of(self.replicator.node_id()).map(|slot| members.id_of(slot));
+            drop(state);
+            if own.is_some_and(|own| !lines.contains_key(&own)) {
+                self.transfer_to_listed(&lines, now);
+            }
             return;
         }
         if state.settings().feature_level < Settings::EDITED_LINES {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ostler_replication::PeerProgress;
+use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
@@ -147,6 +148,16 @@ impl Core {
         true
     }
 
+    /// Transfers leadership to a voter that `lines` list.
+    pub(super) fn transfer_to_listed(&mut self, lines: &ServerLines, now: MonoTime) {
+        let view = self.service_view(now);
+        let Some(succession) = self.succession(&view) else { return };
+        let listed = succession.candidates().filter(|member| lines.contains_key(&member.server));
+        if let Some(member) = succession.best(listed).filter(|_| self.replicator.may_propose()) {
+            self.transfer(member.node, TransferReason::Unlisted, now);
+        }
+    }
+
     /// Returns the best candidate, or else the voter with the longest log.
     pub(super) fn any_successor(&self, now: MonoTime) -> Option<NodeId> {
         let longest = self.longest_log(now)?;
@@ -244,7 +255,7 @@ impl Core {
         let transfer = self.placement.transfer.take_if(|transfer| transfer.term < term);
         let Some(Transfer { reason, .. }) = transfer.filter(|transfer| transfer.to == leader) else { return };
         match reason {
-            TransferReason::Requested => self.placement.placed_term = term,
+            TransferReason::Requested | TransferReason::Unlisted => self.placement.placed_term = term,
             TransferReason::Handicap(_) | TransferReason::Disk => self.placement.suspend(now),
             TransferReason::Drained | TransferReason::Priority => {}
         }

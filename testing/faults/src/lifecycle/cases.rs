@@ -13,6 +13,7 @@ pub const CASES: &[(&str, &str)] = &[
     ("expansion", "form 1; edit 1,2,3"),
     ("expansion-across-upgrade", "install old; form 1; edit 1,2,3 on 1; upgrade 1"),
     ("edit-rolled-back", "form 1,2,3; edit 1,2,3,4,5 on 4,5,1,2; await-edit; undo-edit"),
+    ("leader-edited-out", "form 1,2,3; settle; move-leader 1; edit 2,3o,4,5 on 4,5,2,3"),
     (
         "observers-promoted",
         "form 1,2,3,4o,5o; fault 1 down:for=3s; reconfig 1,2,3,4,5; fault all down:for=200ms",

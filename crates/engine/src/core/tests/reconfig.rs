@@ -395,6 +395,18 @@ fn edited_lines_wait_for_their_servers_and_for_an_upgrade_and_need_reconfig_off(
 }
 
 #[test]
+fn a_leader_that_the_new_servers_do_not_know_hands_over_for_good() {
+    let mut world = World::led_by_first(3);
+    world.core(1).settings.placement.priority = 9;
+    world.pass(Millis(3_000));
+    pass_edited(&mut world, &[2, 3], &[1, 2, 3, 4, 5, 6, 7]);
+    assert!(world.core(1).is_leader(), "the new servers would contact it");
+    (0..15).for_each(|_| pass_edited(&mut world, &[2, 3], &[2, 3, 4, 5, 6]));
+    let transfers = world.news.iter().filter(|(_, news)| matches!(news, CoreNotice::Transferred { .. }));
+    assert_eq!(transfers.map(|(from, _)| *from).collect::<Vec<_>>(), [1]);
+}
+
+#[test]
 fn unedited_lines_count_only_for_the_same_edit_of_another_voter() {
     let mut world = World::led_by_first(5);
     let counts = |world: &mut World, ids: &[u8]| {

@@ -39,6 +39,27 @@ struct Transfer {
     until: MonoTime,
 }
 
+/// A period without leadership, which grows with each repetition.
+#[derive(Clone, Copy, Debug)]
+struct Backoff {
+    start: MonoTime,
+    length: Millis,
+}
+
+impl Backoff {
+    fn after(last: Option<Backoff>, first: Millis, now: MonoTime) -> Backoff {
+        let last = last.filter(|last| last.is_recent(now));
+        Backoff {
+            start: now,
+            length: last.map_or(first, |last| (4 * last.length).min(LONGEST_SUSPENSION_MS)),
+        }
+    }
+
+    fn is_recent(&self, now: MonoTime) -> bool {
+        now.since(self.start) < self.length + LONGEST_SUSPENSION_MS
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     transfer: Option<Transfer>,
@@ -46,13 +67,13 @@ pub(super) struct Placement {
     handicapped: u32,
     outranked: u32,
     pub(super) stopping_until: MonoTime,
-    /// The length and the end of the last suspension for a handicap.
-    last_suspension: Option<(Millis, MonoTime)>,
+    /// The last suspension for a handicap.
+    last_suspension: Option<Backoff>,
     pub(super) placed_term: Term,
     without_alternative_since: Option<MonoTime>,
     last_leader: Option<NodeId>,
-    /// The length of the probation of each node that has failed as leader, and the time of its last failure.
-    failed_leaders: BTreeMap<NodeId, (Millis, MonoTime)>,
+    /// The last probation of each node that has failed as leader.
+    failed_leaders: BTreeMap<NodeId, Backoff>,
 }
 
 impl Placement {
@@ -63,20 +84,17 @@ impl Placement {
     }
 
     pub(super) fn is_suspended(&self, now: MonoTime) -> bool {
-        self.last_suspension.is_some_and(|(_, end)| now < end)
+        self.last_suspension.is_some_and(|it| now < it.start + it.length)
     }
 
     /// Whether `node` has failed as leader, and has not been connected for long enough since `linked`.
     pub(super) fn is_on_probation(&self, node: NodeId, linked: MonoTime, now: MonoTime) -> bool {
-        self.failed_leaders.get(&node).is_some_and(|&(length, failed)| {
-            now.since(failed) < length + LONGEST_SUSPENSION_MS && now.since(linked.max(failed)) < length
-        })
+        let probation = self.failed_leaders.get(&node);
+        probation.is_some_and(|it| it.is_recent(now) && now.since(linked.max(it.start)) < it.length)
     }
 
     fn suspend(&mut self, now: MonoTime) {
-        let last = self.last_suspension.filter(|&(_, end)| now.since(end) < LONGEST_SUSPENSION_MS);
-        let length = last.map_or(FIRST_SUSPENSION_MS, |(last, _)| (4 * last).min(LONGEST_SUSPENSION_MS));
-        self.last_suspension = Some((length, now + length));
+        self.last_suspension = Some(Backoff::after(self.last_suspension, FIRST_SUSPENSION_MS, now));
     }
 }
 
@@ -243,9 +261,8 @@ impl Core {
         };
         if self.links.get(&previous).is_some_and(|link| !link.up || now.since(link.heard) >= FAILED_MS) {
             let failed = &mut self.placement.failed_leaders;
-            failed.retain(|_, (length, at)| now.since(*at) < *length + LONGEST_SUSPENSION_MS);
-            let longer = |&(last, _): &(Millis, MonoTime)| (4 * last).min(LONGEST_SUSPENSION_MS);
-            failed.insert(previous, (failed.get(&previous).map_or(FIRST_PROBATION_MS, longer), now));
+            failed.retain(|_, probation| probation.is_recent(now));
+            failed.insert(previous, Backoff::after(failed.get(&previous).copied(), FIRST_PROBATION_MS, now));
         }
     }
 

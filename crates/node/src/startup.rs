@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ostler_storage::{
-    DataDir, DataDirError, Disk, DiskError, ExpectIdentity, Identity, LogOptions, OpenError, RecoverError,
+    DataDir, DataDirError, Disk, DiskError, ExpectIdentity, IDENTITY_FILE, Identity, LogOptions, OpenError,
+    RecoverError,
 };
 use ostler_tree::State;
 use ostler_types::NodeId;
@@ -20,7 +21,6 @@ use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_i
 
 /// Marker file of an uninitialized directory.
 const UNINITIALIZED_FILE: &str = "unborn";
-const IDENTITY_FILE: &str = "identity";
 /// File in the snapshot directory that holds the servers' shared secret. It is removed or set aside together with the
 /// data.
 pub const SECRET_FILE: &str = "quorum-secret";

@@ -23,7 +23,8 @@ use crate::{ExpectIdentity, Identity};
 /// Subdirectory of dataDir and dataLogDir that holds all of Ostler's files.
 pub const SUBDIRECTORY: &str = "ostler";
 const LOCK: &str = "lock";
-const IDENTITY: &str = "identity";
+/// File in the snapshot directory that holds the cluster id and the node id.
+pub const IDENTITY_FILE: &str = "identity";
 
 /// An error from opening the directories.
 #[derive(Debug, thiserror::Error)]
@@ -228,7 +229,9 @@ impl DataDir {
     pub fn is_fresh(&self) -> Result<bool, DiskError> {
         let log = has_segments(&*self.disk, &self.log_dir).on("list", &self.log_dir)?;
         let names = self.disk.list(&self.snapshot_dir).on("list", &self.snapshot_dir)?;
-        Ok(!log && !names.iter().any(|n| n == IDENTITY) && files(&*self.disk, &self.snapshot_dir)?.is_empty())
+        Ok(!log
+            && !names.iter().any(|n| n == IDENTITY_FILE)
+            && files(&*self.disk, &self.snapshot_dir)?.is_empty())
     }
 
     /// Returns the identity of the data, if any.
@@ -281,7 +284,7 @@ impl DataDir {
             marker => marker?,
         };
 
-        let identity_path = self.snapshot_dir.join(IDENTITY);
+        let identity_path = self.snapshot_dir.join(IDENTITY_FILE);
         let claims = marker
             .map(|found| (identity_path.clone(), found))
             .into_iter()
@@ -424,7 +427,7 @@ impl DataDir {
     }
 
     fn read_identity(&self) -> Result<Option<Identity>, RecoverError> {
-        let path = self.snapshot_dir.join(IDENTITY);
+        let path = self.snapshot_dir.join(IDENTITY_FILE);
         match read_identity(&*self.disk, &path).map_err(OpenError::from)? {
             None => Ok(None),
             Some(Some(identity)) => Ok(Some(identity)),
@@ -433,7 +436,7 @@ impl DataDir {
     }
 
     fn write_identity(&self, identity: Identity) -> Result<(), DiskError> {
-        let path = self.snapshot_dir.join(IDENTITY);
+        let path = self.snapshot_dir.join(IDENTITY_FILE);
         let temporary = self.snapshot_dir.join("identity.tmp");
         match self.disk.remove(&temporary) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e).on("remove", &temporary),
@@ -487,7 +490,7 @@ pub fn stored_identity(disk: &dyn Disk, snapshot_dir: &Path) -> Result<Option<Id
 }
 
 pub(crate) fn identity_path(snapshot_dir: &Path) -> PathBuf {
-    snapshot_dir.join(IDENTITY)
+    snapshot_dir.join(IDENTITY_FILE)
 }
 
 fn identity_text(identity: Identity) -> String {

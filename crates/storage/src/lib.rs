@@ -55,7 +55,8 @@ mod write_failure;
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
 pub use data_dir::{
-    DataDir, DataDirError, Loader, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData, stored_identity,
+    DataDir, DataDirError, IDENTITY_FILE, Loader, RecoverError, RecoveredData, SUBDIRECTORY, SalvagedData,
+    stored_identity,
 };
 pub use disk::{
     Disk, DiskFile, DiskLock, LockError, OpenMode, PREALLOCATION_CHUNK, RealDisk, private_file,

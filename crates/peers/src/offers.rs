@@ -33,7 +33,7 @@ const RECENT_FAILURE: Duration = Duration::from_secs(4);
 pub(crate) const REMEDY: &str =
     "check that this server listens on the address in its server.N line and that no firewall blocks it";
 
-/// Which end opened a connection.
+/// The end that opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     /// The server that sends the Hello.
@@ -48,7 +48,7 @@ pub(crate) struct Offer {
     pub origin: Origin,
 }
 
-/// Where an offered connection comes from.
+/// The source of an offered connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     pub address: SocketAddr,

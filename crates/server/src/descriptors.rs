@@ -20,7 +20,7 @@ const SERVERS: usize = 9;
 /// A capacity below this many clients causes a warning at startup.
 const LOW_CAPACITY: usize = 1_000;
 
-/// How to allow more clients.
+/// The remedy for too few descriptors.
 pub const REMEDY: &str =
     "raise the hard limit (ulimit -Hn, LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)";
 

@@ -119,7 +119,7 @@ impl State {
             })
         };
         let built_in = [("/", 0), ("/zookeeper", 0), ("/zookeeper/quota", 0), ("/zookeeper/config", -1)];
-        self.node_count() == State::new().node_count() && built_in.into_iter().all(is_unchanged)
+        self.tree.znodes.len() == built_in.len() && built_in.into_iter().all(is_unchanged)
     }
 
     /// Number of znodes owned by sessions.

@@ -14,6 +14,8 @@ use super::leadership::ANNOUNCEMENT_TTL_MS;
 
 /// Time after the start within which a running server of another cluster has refused a connection.
 const DISCOVERY_MS: Millis = Millis(1_000);
+const DISCARD: &str =
+    "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
 
 /// The reason why a server does not serve yet, although its cluster may have a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,14 +163,13 @@ impl Expansion {
             Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
-                 cluster; on each server whose data is not wanted, stop Ostler, move the directory `ostler` out of \
-                 dataDir and dataLogDir, and start it again",
+                 cluster; on each server whose data is not wanted, {DISCARD}",
                 list(servers)
             ),
-            Expansion::Observer => "it has data of its own, but its server.N line makes it an observer; to keep the \
-                 data, make it a participant. To join another cluster, stop Ostler, move the directory `ostler` out of \
-                 dataDir and dataLogDir, and start it again"
-                .to_owned(),
+            Expansion::Observer => format!(
+                "it has data of its own, but its server.N line makes it an observer; to keep the data, make it a \
+                 participant. To join another cluster, {DISCARD}"
+            ),
             Expansion::Waiting { needed, missing, is_sole_voter } => format!(
                 "its ensemble is expanding, and waits for {needed} more of the voters to join{}; start them with the \
                  same server.N lines and without data{}",

@@ -61,7 +61,11 @@ pub(super) fn observers(server: &ServerHandle) -> Observers {
         Some(Observer { remote_socket_address: quorum_address(&spec.addresses[0]), sid, lag })
     };
     let observers: Vec<Observer> = active.filter_map(observer).collect();
-    Observers { synced_observers: observers.len(), observers }
+    let view = server.metrics.service();
+    let is_synced = |observer: &&Observer| {
+        view.members.iter().any(|member| member.server.get() == observer.sid && member.fault.is_none())
+    };
+    Observers { synced_observers: observers.iter().filter(is_synced).count(), observers }
 }
 
 #[derive(Serialize)]

@@ -35,10 +35,12 @@ impl Members {
         self.voters().len().saturating_sub(1) / 2
     }
 
-    /// Whether one edit can lead to `next`: a majority of the voters must get the new lines.
+    /// Whether one edit can lead to `next`: a majority of the voters must get the new lines, and one must keep its vote.
+    /// Otherwise the new voters are all empty and bootstrap a second ensemble, as ZooKeeper's do.
     pub fn can_become(&self, next: &Members) -> bool {
         let voters = self.voters();
         voters.iter().filter(|&&id| next.contains(id)).count() * 2 > voters.len()
+            && next.voters().iter().any(|id| voters.contains(id))
     }
 }
 
@@ -75,6 +77,7 @@ mod tests {
             ("1,2,3,4", "1,2", false),
             ("1,2,3,4o,5o", "1,4,5", false),
             ("1", "1,2,3", true),
+            ("1", "1o,2,3,4", false),
         ] {
             let from: Members = from.parse().unwrap();
             assert_eq!(from.can_become(&to.parse().unwrap()), is_possible, "{from} to {to}");

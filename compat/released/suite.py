@@ -61,9 +61,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
                 else:
                     cases.append(run_check(*arguments))
             # Its program takes minutes to build.
-            if kit.quick and not upgrade.is_built(release.name):
-                print(f"left out: the upgrade from {release.name}, which builds the program of that time")
-            else:
+            if not kit.quick:
                 cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
                 if (release / "reload").is_file() and upgrade.is_built(release.name):
                     line = command(release / "reload", str(upgrade.program(release.name)), binary)

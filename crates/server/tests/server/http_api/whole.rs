@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::support::{SUPER, World};
+use super::support::{SUPER, World};
 
-const DOCUMENTATION: &str = include_str!("../../../../docs/reference/http-api.md");
+const DOCUMENTATION: &str = include_str!("../../../../../docs/reference/http-api.md");
 
 /// The JSON that follows each request in the documentation.
 fn examples() -> BTreeMap<&'static str, Value> {

@@ -3,7 +3,7 @@
 use ostler_types::{ErrorCode, SessionId};
 use ostler_wire::Request;
 
-use crate::support::{TestServer, Wire, connect_request, create_with};
+use super::support::{TestServer, Wire, connect_request, create_with};
 
 #[test]
 fn a_connection_may_end_at_any_byte() {
@@ -142,7 +142,7 @@ fn a_busy_connection_without_a_session_is_closed() {
         Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
         Ok(_) => false,
     };
-    crate::support::wait_for("the slow one to be closed", || {
+    super::support::wait_for("the slow one to be closed", || {
         dripping.send(&[0]);
         closed(&mut dripping, &mut byte)
     });

@@ -3,7 +3,7 @@
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::{ConnectRequest, OpCode, Request};
 
-use crate::support::{TestServer, Wire, create, wait_for};
+use super::support::{TestServer, Wire, create, wait_for};
 
 #[test]
 fn an_attach_closes_the_connection_that_had_the_session() {

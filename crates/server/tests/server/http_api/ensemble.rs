@@ -6,7 +6,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_testkit::ports::Ports;
 use serde_json::{Value, json};
 
-use crate::support::{SUPER, World, block_on, wait_for};
+use super::support::{SUPER, World, block_on, wait_for};
 
 /// Three servers that have formed an ensemble.
 fn form(ports: &Ports) -> Vec<World> {

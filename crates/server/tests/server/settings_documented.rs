@@ -7,7 +7,7 @@ use std::{env, fs};
 use ostler_server::config::{Class, Overrides, Setting, find, parse, sections};
 
 /// The names of ZooKeeper's settings.
-const REFERENCE: &str = include_str!("reference_keys.txt");
+const REFERENCE: &str = include_str!("../reference_keys.txt");
 
 const BEGIN: &str = "<!-- settings: generated from crates/config/src/table, do not edit -->\n";
 const END: &str = "<!-- end of settings -->\n";
@@ -131,7 +131,7 @@ fn the_documentation_lists_every_setting() {
         assert!(
             document == expected,
             "docs/reference/settings.md is behind the table of settings: run `UPDATE_DOCS=1 cargo test -p ostler-server \
-             --test settings_documented`"
+             --test server settings_documented`"
         );
     }
     for key in reference_keys() {

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use ostler_tls::Authority;
 use ostler_wire::Request;
 
-use crate::support::{Client, Secured, client, encrypted, tcp};
+use super::support::{Client, Secured, client, encrypted, tcp};
 
 #[test]
 fn invalid_clients_are_refused() {

@@ -4,7 +4,7 @@ use ostler_types::{AddWatchMode, ErrorCode, WatcherKind, Zxid};
 use ostler_wire::multi::{ReadOp, WriteOp};
 use ostler_wire::{Create, CreateForm, OpCode, Request, SetWatches};
 
-use crate::support::{Random, TestServer, Wire, body_of, create, open_acl};
+use super::support::{Random, TestServer, Wire, body_of, create, open_acl};
 
 /// Returns one well-formed request of each kind that follows the handshake and does not close the session.
 fn every_request() -> Vec<Request<'static>> {
@@ -268,7 +268,7 @@ fn failed_authentication_is_answered_and_closes_that_connection_alone() {
 fn requests_pipelined_behind_the_handshake_are_served() {
     let server = TestServer::start();
     let mut wire = Wire::open(server.address);
-    let mut bytes = crate::support::connect_request(30_000, wire.session, &[0; 16]);
+    let mut bytes = super::support::connect_request(30_000, wire.session, &[0; 16]);
     for i in 0..100 {
         create(&format!("/p{i}"), 0).encode(ostler_types::Xid(i), &mut bytes);
         Request::Exists { path: format!("/p{i}").into(), watch: false }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{SUPER, World};
+use super::support::{SUPER, World};
 
 fn create(world: &World, path: &str) {
     assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": path })).status, 201);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{SUPER, World, encoded};
+use super::support::{SUPER, World, encoded};
 
 #[test]
 fn names_are_only_text_whatever_they_are() {

@@ -8,7 +8,7 @@ use ostler_tls::Authority;
 use ostler_types::{ErrorCode, Perms};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, Response};
 
-use crate::support::{Client, Secured, client, encrypted, tcp};
+use super::support::{Client, Secured, client, encrypted, tcp};
 
 /// A znode that `scheme:id` may use in every way.
 pub fn create<'a>(path: &'a str, data: &'a [u8], scheme: &'a str, id: &'a str) -> Request<'a> {

@@ -11,7 +11,7 @@ use ostler_types::Slot;
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use serde_json::json;
 
-use crate::support::{PATIENCE, Reply, World, wait_for};
+use super::support::{PATIENCE, Reply, World, wait_for};
 
 const CHILDREN: usize = 1_000;
 /// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.

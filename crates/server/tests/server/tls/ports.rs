@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use crate::support::{Client, Secured, encrypted, tcp};
+use super::support::{Client, Secured, encrypted, tcp};
 
 #[test]
 fn a_unified_port_takes_both() {

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use ostler_types::Xid;
 use ostler_wire::Request;
 
-use crate::support::{Random, TestServer, Wire, connect_request, create_with, wait_for};
+use super::support::{Random, TestServer, Wire, connect_request, create_with, wait_for};
 
 #[test]
 fn random_bytes_at_the_port_from_many_connections() {

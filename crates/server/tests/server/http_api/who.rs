@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{SUPER, World, wait_for};
+use super::support::{SUPER, World, wait_for};
 
 fn cookie(head: &str) -> String {
     let line = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");

@@ -30,6 +30,8 @@ impl TestServer {
 
     /// Starts a server with additional configuration lines.
     pub fn with(settings: &str) -> TestServer {
+        // Some tests hold 600 descriptors, and share the limit with every test that runs beside them.
+        ostler_server::raise_descriptor_limit();
         let dir = tempfile::tempdir().unwrap();
         let settings = settings.to_owned();
         let server = serve(&dir, &settings);

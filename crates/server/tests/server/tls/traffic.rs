@@ -6,8 +6,8 @@ use std::net::Shutdown;
 use ostler_types::ErrorCode;
 use ostler_wire::{OpCode, Request, Response};
 
-use crate::identities::create;
-use crate::support::{Client, Secured, encrypted};
+use super::identities::create;
+use super::support::{Client, Secured, encrypted};
 
 #[test]
 fn large_values_and_many_requests_go_through_whole() {
@@ -58,7 +58,7 @@ fn both_sides_send_close_notify() {
 #[test]
 fn a_session_resumes_on_another_port() {
     let secured = Secured::start("");
-    let mut plain = Client::open(crate::support::tcp(secured.server.address()));
+    let mut plain = Client::open(super::support::tcp(secured.server.address()));
     assert_eq!(plain.ask(&create("/e", b"", "world", "anyone")).0, 0);
     let mut moved = plain.moves_to(encrypted(secured.address(), &secured.client("app")));
     assert_eq!(moved.session, plain.session);

@@ -72,6 +72,14 @@ pub(super) struct Input<'b> {
     at: usize,
 }
 
+/// The reason why no further request is taken from the input now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Halt {
+    /// The connection needs more input, is paused, or is closing.
+    Wait,
+    NeedsState,
+}
+
 impl Input<'_> {
     #[inline]
     pub(super) fn rest(&self) -> &[u8] {

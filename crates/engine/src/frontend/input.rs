@@ -10,21 +10,13 @@ use ostler_types::time::MonoTime;
 use ostler_wire::first_path;
 
 use super::connection::{ConnectionEnd, Pause, Phase};
-use super::decoder::{Frame, HEAD_BYTES, Head, Input, Piece, is_ping};
+use super::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
 use super::operation::Kind;
 use super::refusals::LIMIT_REACHED;
 use super::request::{Body, ClientRequest};
 use super::shares::Clearance;
 use super::{Effect, Frontend};
 use crate::{ConnId, LargePacket};
-
-/// The reason why no further request is taken from the input now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Halt {
-    /// The connection needs more input, is paused, or is closing.
-    Wait,
-    NeedsState,
-}
 
 impl Frontend {
     /// Processes bytes that were read from a connection's socket.

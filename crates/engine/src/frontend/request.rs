@@ -84,6 +84,12 @@ pub(super) struct RequestContext<'s> {
     pub(super) now: MonoTime,
 }
 
+/// Returns the state for a check that needs it.
+#[inline]
+pub(super) fn require(state: Option<&State>) -> Result<&State, Stop> {
+    state.ok_or(Stop::NeedsState)
+}
+
 impl<'b> ClientRequest<'b> {
     #[inline]
     pub(super) fn new(xid: Xid, operation: Operation, body: Body<'b>, received: MonoTime) -> Self {

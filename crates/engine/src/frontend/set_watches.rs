@@ -17,8 +17,7 @@ use ostler_wire::{SetWatches, WatchList, event};
 
 use super::Frontend;
 use super::connection::Pause;
-use super::decoder::Head;
-use super::input::Halt;
+use super::decoder::{Halt, Head};
 use super::request::Body;
 use crate::ConnId;
 use ostler_watches::Modes;

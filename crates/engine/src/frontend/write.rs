@@ -10,7 +10,7 @@ use super::flow_control::LARGE_REQUEST;
 use super::growth::Cost;
 use super::records::{RecordsWrite, is_record};
 use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
-use super::request::{ClientRequest, RequestContext, Stop};
+use super::request::{ClientRequest, RequestContext, Stop, require};
 use super::request_queue::Wait;
 use super::write_request::{Step, WriteRequest};
 use super::{Effect, Frontend, acl_entries, size_limits};
@@ -25,12 +25,6 @@ const URGENT_EPHEMERALS: usize = 256;
 const MAX_ACL_EXPANSION: u64 = 64;
 /// Bytes of writes in flight that can create about a thousand znodes.
 const LARGE_BACKLOG_BYTES: usize = 64 << 10;
-
-/// Returns the state for a check that needs it.
-#[inline]
-pub(super) fn require(state: Option<&State>) -> Result<&State, Stop> {
-    state.ok_or(Stop::NeedsState)
-}
 
 /// Whether the request is a reconfig with a server id outside 1 to 254.
 fn names_any_id(request: &Request<'_>) -> bool {

@@ -11,10 +11,9 @@ use ostler_types::time::{Millis, MonoTime};
 
 use super::Frontend;
 use super::refusals::{Delay, LIMIT_REACHED, RETRY_MS};
-use super::request::{ClientRequest, Progress, Stop};
+use super::request::{ClientRequest, Progress, Stop, require};
 use super::request_queue::Wait;
 use super::tenants::Charges;
-use super::write::require;
 use super::write_request::WriteRequest;
 use crate::ConnId;
 

@@ -7,65 +7,32 @@
 //! * [`Barriers`] tracks the connections that wait for the state to advance.
 //! * [`Heartbeats`] collects client activity for the core.
 //!
-//! A request passes through these modules:
+//! The code is grouped by job. A folder imports only from those above it, with the exceptions that `testing/house` lists. Methods of
+//! [`Frontend`] need no import, and are called in both directions.
 //!
-//! 1. [`input`] takes it from the connection's [`decoder`].
-//! 2. [`ordering`] decides when it is served, and keeps it in the [`request_queue`] until then.
-//! 3. [`read`] answers it, or [`write`](mod@write) admits it to the log.
-//! 4. [`publication`] turns applied writes into replies and watch events.
-//!
-//! [`pipelined_reads`] serves reads after later writes have been applied. [`proxied`] and [`replay`]
-//! continue a session that has moved from another server. [`shares`] and [`tenants`] keep clients from slowing each other.
-//! [`refusals`] decides what a client sees when a resource is exhausted, and [`eviction`] which connections are closed to free memory.
+//! | Folder | Job |
+//! |---|---|
+//! | [`request`] | decodes, classifies and queues requests |
+//! | [`connection`] | holds the state of connections |
+//! | [`stats`] | measures and reports |
+//! | [`limits`] | decides who waits or is refused when a resource is short |
+//! | [`session`] | opens, authenticates and ends sessions |
+//! | [`extensions`] | adds what ZooKeeper does not have: Keeper's clients, proxies, the virtual subtree, tenants |
+//! | [`read`] | answers reads and sets watches |
+//! | [`write`](mod@write) | admits writes to the log |
+//! | [`dispatch`] | takes requests from the input, orders them, and turns applied writes into replies and events |
 
-mod acl_entries;
-mod assessment;
-mod audit;
-mod barriers;
-mod ceiling;
 mod connection;
-mod connections;
-mod decoder;
-mod disconnects;
-mod eviction;
-mod flow_control;
-mod growth;
-mod handshake;
-mod heartbeats;
-mod histogram;
-mod input;
-mod inquiry;
-mod keeper;
-mod latency;
+mod dispatch;
+mod extensions;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
-mod leases;
-mod login;
-mod long_reply;
-mod namespaces;
-mod operation;
-mod ordering;
-mod path_stats;
-mod pipelined_reads;
-mod proxied;
-mod publication;
+mod limits;
 mod read;
-mod read_only;
-mod records;
-mod refusals;
-mod replay;
 mod request;
-mod request_queue;
-mod rights;
-mod set_watches;
-mod shares;
-mod size_limits;
-mod snapshots;
+mod session;
 mod stats;
-mod tenants;
 mod write;
-mod write_rate;
-mod write_request;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -84,22 +51,22 @@ use crate::replica::{FrontendRequests, Handshake};
 use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, Migration, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
-use barriers::Barriers;
-use ceiling::Ceiling;
+use connection::barriers::Barriers;
+use connection::connections::Connections;
+use connection::heartbeats::Heartbeats;
 use connection::{BufferPool, Connection, Pause, Phase};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
-use connections::Connections;
-use flow_control::{FlowControl, Ready};
-use heartbeats::Heartbeats;
-pub use histogram::{Histogram, HistogramSnapshot};
-pub use login::{LoginAnswer, LoginStep};
-pub use long_reply::{CHILDREN_AT_ONCE, ReadMemory};
-pub use namespaces::{Namespaces, Traffic};
-use path_stats::PathSampler;
-pub use path_stats::PathStats;
-pub use proxied::{Authenticator, Mac, ProxySupport};
-use request_queue::RequestQueue;
-pub use snapshots::{SnapshotName, SnapshotRead};
+pub use extensions::proxied::{Authenticator, Mac, ProxySupport};
+pub use extensions::records::snapshots::{SnapshotName, SnapshotRead};
+use limits::ceiling::Ceiling;
+use limits::flow_control::{FlowControl, Ready};
+pub use read::long_reply::{CHILDREN_AT_ONCE, ReadMemory};
+use request::request_queue::RequestQueue;
+pub use session::login::{LoginAnswer, LoginStep};
+pub use stats::histogram::{Histogram, HistogramSnapshot};
+pub use stats::namespaces::{Namespaces, Traffic};
+use stats::path_stats::PathSampler;
+pub use stats::path_stats::PathStats;
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
 
 /// Bytes that a client may send before its session is established. Further input stays in the socket until then.
@@ -236,12 +203,12 @@ pub struct Frontend {
     stats: Arc<FrontendStats>,
     connections: Connections,
     flow: FlowControl,
-    shares: shares::Shares,
-    tenants: tenants::TenantView,
+    shares: limits::shares::Shares,
+    tenants: extensions::tenants::TenantView,
     barriers: Barriers,
     heartbeats: Heartbeats,
-    assessment: assessment::Assessment,
-    read_only: read_only::ReadOnly,
+    assessment: session::assessment::Assessment,
+    read_only: session::read_only::ReadOnly,
     /// Time at which this frontend was created.
     started_at: MonoTime,
     watches: WatchTable,
@@ -256,22 +223,22 @@ pub struct Frontend {
 
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
-    lease_checks: leases::LeaseChecks,
+    lease_checks: session::leases::LeaseChecks,
 
-    long_replies: long_reply::LongReplies,
+    long_replies: read::long_reply::LongReplies,
 
     /// All events up to this zxid are in the outputs of their connections.
     published: Zxid,
     /// Whether Keeper's writes may enter the log. The feature level never falls, so this needs no lock once it is set.
     has_keeper_writes: bool,
-    replays: replay::Replays,
+    replays: extensions::proxied::replay::Replays,
     proxy_support: Arc<ProxySupport>,
     /// This frontend's part of the session count in `proxy_support`.
     counted_sessions: usize,
-    keepalives: proxied::KeepaliveTimer,
+    keepalives: extensions::proxied::KeepaliveTimer,
 
     path_sampler: PathSampler,
-    untimed: latency::UntimedReplies,
+    untimed: stats::latency::UntimedReplies,
     buffer_pool: BufferPool,
     /// Iterations until the next [`check_invariants`](Self::check_invariants).
     checks_to_skip: usize,
@@ -295,12 +262,12 @@ impl Frontend {
             stats,
             connections: Connections::default(),
             flow: FlowControl::default(),
-            shares: shares::Shares::default(),
-            tenants: tenants::TenantView::default(),
+            shares: limits::shares::Shares::default(),
+            tenants: extensions::tenants::TenantView::default(),
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
-            assessment: assessment::Assessment::new(),
-            read_only: read_only::ReadOnly::default(),
+            assessment: session::assessment::Assessment::new(),
+            read_only: session::read_only::ReadOnly::default(),
             started_at: now,
             watches: WatchTable::default(),
             commands: CommandBuffer::default(),
@@ -311,16 +278,16 @@ impl Frontend {
             notified: Vec::new(),
             disconnects: Vec::new(),
             installs: 0,
-            lease_checks: leases::LeaseChecks::default(),
-            long_replies: long_reply::LongReplies::default(),
+            lease_checks: session::leases::LeaseChecks::default(),
+            long_replies: read::long_reply::LongReplies::default(),
             published: Zxid::ZERO,
             has_keeper_writes: false,
-            replays: replay::Replays::default(),
+            replays: extensions::proxied::replay::Replays::default(),
             proxy_support: Arc::default(),
             counted_sessions: 0,
-            keepalives: proxied::KeepaliveTimer::default(),
+            keepalives: extensions::proxied::KeepaliveTimer::default(),
             path_sampler: PathSampler::default(),
-            untimed: latency::UntimedReplies::default(),
+            untimed: stats::latency::UntimedReplies::default(),
             buffer_pool: BufferPool::default(),
             checks_to_skip: 0,
         }

@@ -1,4 +1,11 @@
-//! One client connection.
+//! One client connection, and the parts of the frontend that track all of them: the table, the barriers and the heartbeats.
+//!
+//! This folder may use `request`, and never calls the `Frontend`. It names types of later folders only for the state that they keep in a
+//! [`Connection`].
+
+pub(super) mod barriers;
+pub(super) mod connections;
+pub(super) mod heartbeats;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,21 +20,22 @@ use ostler_wire::keeper::Transport;
 use ostler_wire::{OpCode, in_doubt};
 
 use super::MAX_PRE_SESSION_BYTES;
-use super::decoder::Decoder;
-use super::flow_control::ConnectionFlow;
-use super::heartbeats::Activity;
-use super::login::Login;
-use super::proxied::Resumable;
-use super::refusals::Refusals;
+use super::extensions::proxied::Resumable;
+use super::extensions::tenants::Tenancy;
+use super::limits::flow_control::ConnectionFlow;
+use super::limits::refusals::Refusals;
 use super::request::ClientRequest;
-use super::request_queue::RequestQueue;
+use super::request::decoder::Decoder;
+use super::request::request_queue::RequestQueue;
+use super::session::login::Login;
 use super::stats::ConnectionStats;
-use super::tenants::Tenancy;
 pub use ostler_recorder::ConnectionEnd;
 
 use crate::ConnToken;
 use crate::auth::address_identity;
 use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
+
+use heartbeats::Activity;
 
 /// Output buffers up to this many bytes stay with their connection between replies.
 const KEPT_OUTPUT_BYTES: usize = 512;

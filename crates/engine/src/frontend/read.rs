@@ -2,12 +2,18 @@
 //! position of its reply in the output are consistent.
 //!
 //! Every read of znodes is a [`ReadCursor`]. Nearly all finish in their first step, here, without a pin or an allocation. The others
-//! start again as [long replies](super::long_reply). While a command is [applied incrementally](ostler_tree::long), the reads that
+//! start again as [long replies](long_reply). While a command is [applied incrementally](ostler_tree::long), the reads that
 //! it affects wait for its end.
+//!
+//! This folder holds every kind of read, and the setting of watches. It may use all folders except `write` and `dispatch`, and
+//! submits no command.
 
 mod cursor;
 mod ephemerals;
+pub(super) mod long_reply;
 mod outline;
+mod pipelined_reads;
+pub(super) mod set_watches;
 mod source;
 
 use ostler_recorder::display_name;
@@ -18,18 +24,18 @@ use ostler_wire::keeper::{Read, ReplyForm};
 use ostler_wire::proxy::{Notice, PROXY_XID};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
-use super::assessment::JAVA_REPLY_BYTES;
-use super::records::is_record;
-use super::refusals::LIMIT_REACHED;
+use super::extensions::records::is_record;
+use super::limits::refusals::LIMIT_REACHED;
+use super::request::request_queue::Wait;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
-use super::request_queue::Wait;
-use super::set_watches::CATCH_UP_ZXID;
+use super::session::assessment::JAVA_REPLY_BYTES;
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
 
 pub(super) use cursor::{Part, ReadCursor};
 use outline::Query;
 pub(super) use outline::{Outline, is_settled};
+use set_watches::CATCH_UP_ZXID;
 pub(super) use source::Source;
 use source::watch_modes;
 

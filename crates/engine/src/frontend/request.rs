@@ -1,4 +1,12 @@
-//! A client's request, from its arrival to its reply.
+//! A client's request, from its arrival to its reply: how it is decoded, classified and queued.
+//!
+//! This folder holds data, and touches neither the `Frontend` nor a connection. It names types of later folders only where a request
+//! carries them, in [`Body`] and [`Stop`].
+
+pub(super) mod decoder;
+pub(super) mod operation;
+pub(super) mod request_queue;
+pub(super) mod write_request;
 
 use std::cell::OnceCell;
 use std::ops::Deref;
@@ -9,13 +17,14 @@ use ostler_types::{ErrorCode, Xid};
 use ostler_wire::keeper::Reads;
 use ostler_wire::{Limits, OpCode};
 
-use super::long_reply::LongRequest;
-use super::operation::{Kind, Operation};
+use super::extensions::records::snapshots::SnapshotRead;
 use super::read::Outline;
-use super::request_queue::Wait;
-use super::snapshots::SnapshotRead;
-use super::write_request::WriteRequest;
+use super::read::long_reply::LongRequest;
 use crate::ConnId;
+
+use operation::{Kind, Operation};
+use request_queue::Wait;
+use write_request::WriteRequest;
 
 /// An unanswered request.
 #[derive(Debug)]
@@ -59,11 +68,11 @@ pub(super) enum Progress {
 pub(super) enum Stop {
     /// The request is tried again when the condition is met.
     Wait(Wait),
-    /// The client gets this error, or the request is [delayed](super::refusals).
+    /// The client gets this error, or the request is [delayed](super::limits::refusals).
     Refuse(ErrorCode),
     /// The attempt was made without the state, and must be repeated with it.
     NeedsState,
-    /// The reply must be [built in parts](super::long_reply).
+    /// The reply must be [built in parts](super::read::long_reply).
     LongReply(Box<Outline>),
     /// The server provides the reply.
     Snapshot(SnapshotRead),

@@ -1,4 +1,13 @@
 //! Counters, per frontend and per connection.
+//!
+//! This folder holds what the frontend measures and reports, including the audit log. It may use `request` and `connection`, and never
+//! decides what happens to a request.
+
+mod audit;
+pub(super) mod histogram;
+pub(super) mod latency;
+pub(super) mod namespaces;
+pub(super) mod path_stats;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,9 +19,10 @@ use ostler_wire::OpCode;
 use parking_lot::Mutex;
 
 use super::connection::ConnectionEnd;
-use super::histogram::Histogram;
-use super::namespaces::Namespaces;
 use ostler_watches::Modes;
+
+use histogram::Histogram;
+use namespaces::Namespaces;
 
 /// A number that one thread writes and other threads read.
 #[derive(Debug, Default)]

@@ -1,19 +1,25 @@
 //! Admits the writes of clients, and submits them to the log. Every write passes through [`Frontend::admit_write`].
+//!
+//! This folder may use all others except `dispatch`. It appends commands for the core and queues writes as in flight. Their replies
+//! come from `dispatch`.
+
+mod acl_entries;
 
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot};
 use ostler_wire::Request;
 
-use super::decoder::HEAD_BYTES;
-use super::flow_control::LARGE_REQUEST;
-use super::growth::Cost;
-use super::records::{RecordsWrite, is_record};
-use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
+use super::extensions::records::{RecordsWrite, is_record};
+use super::extensions::tenants::size_limits;
+use super::limits::flow_control::LARGE_REQUEST;
+use super::limits::growth::Cost;
+use super::limits::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
+use super::request::decoder::HEAD_BYTES;
+use super::request::request_queue::Wait;
+use super::request::write_request::{Step, WriteRequest};
 use super::request::{ClientRequest, RequestContext, Stop, require};
-use super::request_queue::Wait;
-use super::write_request::{Step, WriteRequest};
-use super::{Effect, Frontend, acl_entries, size_limits};
+use super::{Effect, Frontend};
 use crate::ConnId;
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;

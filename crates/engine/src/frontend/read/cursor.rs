@@ -13,7 +13,7 @@ use ostler_wire::{Limits, OpCode, Request};
 use super::ephemerals::EphemeralList;
 use super::outline::Query;
 use super::source::{Source, Target};
-use crate::frontend::keeper::znodes;
+use crate::frontend::extensions::keeper::znodes;
 use crate::frontend::request::ClientRequest;
 
 /// Bytes of a path whose lookup takes about as long as the visit of a znode.

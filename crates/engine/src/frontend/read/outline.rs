@@ -8,7 +8,7 @@ use ostler_wire::keeper::{List, ListForm, Read, Reads, ReplyForm};
 use ostler_wire::{DecodeError, Limits, OpCode};
 
 use crate::frontend::FrontendSettings;
-use crate::frontend::operation::Operation;
+use crate::frontend::request::operation::Operation;
 use crate::frontend::request::{Body, ClientRequest};
 
 /// A read of znodes that is a request of its own.

@@ -7,8 +7,8 @@ use ostler_types::{AuthId, ErrorCode, Perms};
 use ostler_wire::keeper::{List, ListForm, Read, Reads, ReplyForm};
 
 use crate::frontend::FrontendSettings;
-use crate::frontend::keeper::znodes;
-use crate::frontend::records::is_record;
+use crate::frontend::extensions::keeper::znodes;
+use crate::frontend::extensions::records::is_record;
 use crate::frontend::request::{ClientRequest, RequestContext};
 use ostler_watches::Modes;
 

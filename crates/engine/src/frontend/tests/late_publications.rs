@@ -11,7 +11,7 @@ use super::{
     LEASE_END_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
     with_session,
 };
-use crate::frontend::flow_control::{MAX_EVENT_BYTES, OUTPUT_HIGH_WATER};
+use crate::frontend::limits::flow_control::{MAX_EVENT_BYTES, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Publication, Published};
 

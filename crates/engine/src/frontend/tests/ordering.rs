@@ -10,7 +10,7 @@ use super::{
     LEASE_END_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
 };
 use crate::ConnId;
-use crate::frontend::flow_control::{ALLOWANCE, OUTPUT_HIGH_WATER};
+use crate::frontend::limits::flow_control::{ALLOWANCE, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Inbox, Publication, Published};
 

@@ -11,7 +11,7 @@ use ostler_wire::keeper::{Write, Writes};
 use super::ordering::{read, unanswered, write};
 use super::{Results, S, START, encoded, send, with_session};
 use crate::ConnId;
-use crate::frontend::flow_control::LARGE_REQUEST;
+use crate::frontend::limits::flow_control::LARGE_REQUEST;
 use crate::frontend::{ConnectionEnd, Frontend};
 use crate::inbox::{Inbox, Publication};
 use crate::turnstile::Reader;

@@ -1,0 +1,7 @@
+//! Drives requests through the frontend: takes them from the input, serves them in order, and publishes the results of writes.
+//!
+//! This folder may use all others, and none imports it. It hands each request to `read` or `write`.
+
+mod input;
+mod ordering;
+mod publication;

@@ -1,0 +1,332 @@
+//! Takes requests from the bytes that a connection receives, for as long as [flow control](crate::frontend::limits::flow_control) and the
+//! [shares](crate::frontend::limits::shares) allow.
+//!
+//! Most writes do not depend on the replicated state. Those at the start of the input are therefore tried without its lock, and do
+//! not wait for the thread that applies entries. That is the same path, with `None` for the state.
+
+use ostler_tree::State;
+use ostler_types::ErrorCode;
+use ostler_types::time::MonoTime;
+use ostler_wire::first_path;
+
+use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::frontend::limits::refusals::LIMIT_REACHED;
+use crate::frontend::limits::shares::Clearance;
+use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
+use crate::frontend::request::operation::Kind;
+use crate::frontend::request::{Body, ClientRequest};
+use crate::frontend::{Effect, Frontend};
+use crate::{ConnId, LargePacket};
+
+impl Frontend {
+    /// Processes bytes that were read from a connection's socket.
+    pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
+        self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        if connection.flow.paused().is_none() {
+            connection.record_socket_read(bytes);
+        }
+        if connection.transport.is_some() {
+            return self.receive_translated(id, bytes, now);
+        }
+        self.stats.bytes_received.add(bytes.len() as u64);
+        let mut input = connection.decoder.join(bytes);
+        let is_write =
+            Head::decode(input.rest(), false).is_some_and(|head| head.operation.kind() == Kind::Write);
+        if is_write && self.lease_holds(id, now) {
+            self.record_heartbeat(id, now);
+            if self.take_frames(id, &mut input, None, now) == Halt::Wait {
+                self.keep_input(id, input, now);
+                self.stats.outstanding.set(self.flow.outstanding() as u64);
+                return self.resume_if_ready(now);
+            }
+        }
+        let state = self.state.clone();
+        let state = state.read();
+        self.drain_inbox(&state, now);
+        self.record_heartbeat(id, now);
+        self.feed(id, input, &state, now);
+        self.run_ready(&state, now);
+    }
+
+    /// Like [`receive`](Self::receive), for a TLS connection. `undecrypted` is the length of the incomplete record that the server
+    /// still holds. It counts like any other part of a request.
+    pub fn receive_decrypted(&mut self, id: ConnId, plaintext: &[u8], undecrypted: usize, now: MonoTime) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        let has_changed = self.flow.set_undecrypted(connection, undecrypted);
+        if !plaintext.is_empty() {
+            self.receive(id, plaintext, now);
+        }
+        if has_changed {
+            self.flow.count_input(&mut self.connections[id], &self.settings, now);
+            self.resume_if_ready(now);
+        }
+    }
+
+    /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
+    pub(in crate::frontend) fn resume_input(&mut self, id: ConnId, state: &State, now: MonoTime) {
+        let connection = &self.connections[id];
+        if connection.end.is_some() || matches!(connection.flow.paused(), Some(Pause::Closing(_))) {
+            return;
+        }
+        let was_paused = connection.flow.paused().is_some();
+        if was_paused {
+            if let Some(why) = self.pause_reason(id, connection.decoder.buffer()) {
+                return self.pause(id, why);
+            }
+            self.flow.resume(&mut self.connections, id, now);
+        }
+        let input = self.connections[id].decoder.join(&[]);
+        self.feed(id, input, state, now);
+        self.feed_translated(id, state, now);
+        if was_paused && self.wants_read(id) {
+            self.effects.push(Effect::Resume(id));
+        }
+    }
+
+    /// Handles input until the connection is paused, and buffers the rest.
+    #[inline(always)]
+    pub(in crate::frontend) fn feed(
+        &mut self,
+        id: ConnId,
+        mut input: Input<'_>,
+        state: &State,
+        now: MonoTime,
+    ) {
+        if !input.rest().is_empty() {
+            self.require_lease(id, now);
+        }
+        let connection = &mut self.connections[id];
+        // A connection that is about to wait for its turn would hold the buffer meanwhile.
+        let may_read = || self.shares.turns.may_read(connection.token.serial, &connection.turn);
+        if connection.output.needs_buffer(input.rest().len()) && may_read() {
+            connection.output.use_spare_buffer(&mut self.buffer_pool);
+        }
+        self.take_frames(id, &mut input, Some(state), now);
+        self.keep_input(id, input, now);
+    }
+
+    #[inline(always)]
+    fn keep_input(&mut self, id: ConnId, input: Input<'_>, now: MonoTime) {
+        let connection = &mut self.connections[id];
+        if connection.end.is_some() {
+            return;
+        }
+        connection.decoder.keep(input);
+        if connection.is_at_pre_session_limit() {
+            self.flow.pause(connection, Pause::Session);
+        }
+        self.flow.count_input(connection, &self.settings, now);
+    }
+
+    fn take_frames(
+        &mut self,
+        id: ConnId,
+        input: &mut Input<'_>,
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Halt {
+        loop {
+            let connection = &mut self.connections[id];
+            if connection.end.is_some() || !connection.decoder.skip_discarded(input) {
+                return Halt::Wait;
+            }
+            let rest = input.rest();
+            if connection.flow.paused().is_some() || rest.is_empty() && state.is_none() {
+                return Halt::Wait;
+            }
+            let taken = match (self.pause_reason(id, rest), state) {
+                // The publications in the inbox may free the capacity.
+                (Some(_), None) => Err(Halt::NeedsState),
+                (Some(why), Some(_)) => self.halt(id, why),
+                (None, _) if rest.is_empty() => Err(Halt::Wait),
+                (None, _) => self.take_frame(id, rest, state, now),
+            };
+            match taken {
+                Ok(bytes) => input.advance(bytes),
+                Err(halt) => return halt,
+            }
+        }
+    }
+
+    /// Returns the reason why a connection cannot take the request at the start of `input` now. A ping needs no capacity.
+    #[inline(always)]
+    fn pause_reason(&self, id: ConnId, input: &[u8]) -> Option<Pause> {
+        let why = self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len());
+        why.filter(|&why| why != Pause::Capacity || !is_ping(input))
+    }
+
+    pub(in crate::frontend) fn halt<T>(&mut self, id: ConnId, why: Pause) -> Result<T, Halt> {
+        self.pause(id, why);
+        Err(Halt::Wait)
+    }
+
+    /// Handles the frame at the start of `rest`. Returns the number of bytes consumed.
+    #[inline]
+    fn take_frame(
+        &mut self,
+        id: ConnId,
+        rest: &[u8],
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<usize, Halt> {
+        let (connection, locked) = (&self.connections[id], || state.ok_or(Halt::NeedsState));
+        match connection.phase {
+            Phase::Fresh => return self.take_first_frame(id, rest, locked()?, now).ok_or(Halt::Wait),
+            // Requests that follow the ConnectRequest wait for its response.
+            Phase::Connecting(_) | Phase::Checking(_) => return Err(Halt::Wait),
+            // Input that follows a four-letter word is discarded.
+            Phase::Text => return Ok(rest.len()),
+            Phase::Established if connection.decoder.is_streaming() => {
+                return self.take_pieces(id, rest, locked()?, now);
+            }
+            Phase::Established => {}
+        }
+        let frame = Frame::scan(rest, self.settings.max_frame, connection.is_keeper);
+        if !self.is_authenticated(id) && self.refuse_unauthenticated(id, rest, now) {
+            return Err(Halt::Wait);
+        }
+        match frame {
+            Frame::Incomplete => Err(Halt::Wait),
+            Frame::Invalid => {
+                self.close(id, ConnectionEnd::BadFrame);
+                Err(Halt::Wait)
+            }
+            Frame::Whole(head, body) => {
+                self.take_whole(id, head, body, state, now).map(|()| HEAD_BYTES + body.len())
+            }
+            Frame::Long(head, start) => self.take_head(id, head, start, locked()?, now).map(|()| HEAD_BYTES),
+        }
+    }
+
+    #[inline]
+    fn take_whole(
+        &mut self,
+        id: ConnId,
+        head: Head,
+        body: &[u8],
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<(), Halt> {
+        let connection = &self.connections[id];
+        let is_too_large = self.flow.is_too_large_now(connection, head.frame_len(), &self.settings);
+        let request = head.with_body(Body::Borrowed(body), now);
+        let Some(state) = state else {
+            let may_try = request.kind() == Kind::Write
+                && !is_too_large
+                && !connection.is_read_only
+                && !connection.must_defer(Kind::Write)
+                && self.clear_request(id, head.operation, body, None, now) == Clearance::Serve;
+            if !may_try || self.submit_write(id, &request, None, now).is_err() {
+                return Err(Halt::NeedsState);
+            }
+            self.count_whole(id, &request);
+            return Ok(());
+        };
+        if is_too_large {
+            return self.halt(id, Pause::Capacity);
+        }
+        match self.clear_request(id, head.operation, body, Some(state), now) {
+            Clearance::Wait => return Err(Halt::Wait),
+            Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
+            Clearance::Serve => {
+                self.count_whole(id, &request);
+                self.accept(id, request, state, now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides what becomes of the body of a long request. `start` is the part that has arrived.
+    #[cold]
+    fn take_head(
+        &mut self,
+        id: ConnId,
+        head: Head,
+        start: &[u8],
+        state: &State,
+        now: MonoTime,
+    ) -> Result<(), Halt> {
+        let (operation, request) = (head.operation, head.with_body(Body::Released(0), now));
+        // Of the long requests, only a multiRead is served for the client or tenant of its first path.
+        let classified = if operation.is_multi_read() { start } else { &[] };
+        match self.clear_request(id, operation, classified, Some(state), now) {
+            Clearance::Wait => return Err(Halt::Wait),
+            Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
+            Clearance::Serve if operation.is_set_watches() => {
+                return self.begin_set_watches(id, head, state, now);
+            }
+            Clearance::Serve if operation.is_multi_read() && self.takes_long_request(id, head) => {
+                return self.begin_long_request(id, head);
+            }
+            Clearance::Serve => {
+                self.record_oversized(id, head, start, now);
+                self.refuse_on_arrival(id, &request, ErrorCode::BadArguments, state, now);
+            }
+        }
+        self.connections[id].decoder.discard(head.body_len);
+        Ok(())
+    }
+
+    /// Continues a streamed request. Returns the number of bytes consumed.
+    #[cold]
+    fn take_pieces(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Result<usize, Halt> {
+        let connection = &self.connections[id];
+        if connection.decoder.is_restoring_watches() && !state.is_settled() {
+            self.barriers.block(connection.token);
+            return self.halt(id, Pause::LongRequest);
+        }
+        let mut available = rest;
+        while let Some(piece) = self.connections[id].decoder.next_piece(&mut available, now) {
+            match piece {
+                Piece::Watch(list, path, since) => self.restore_watch(id, list, &path, since, state),
+                Piece::Complete(request) => self.accept(id, request, state, now),
+                // Some watches are already set, and clients ignore an error reply here. They do notice a closed connection.
+                Piece::Invalid => self.close(id, ConnectionEnd::BadFrame),
+            }
+            if self.connections[id].end.is_some() {
+                return Err(Halt::Wait);
+            }
+        }
+        let connection = &self.connections[id];
+        if connection.output.len() > connection.flow.counted_output() {
+            self.flush(id);
+        }
+        Some(rest.len() - available.len()).filter(|&taken| taken > 0).ok_or(Halt::Wait)
+    }
+
+    fn refuse_at_limit(&mut self, id: ConnId, request: &ClientRequest<'_>, state: &State, now: MonoTime) {
+        self.count_received(id);
+        self.count_refusal(id);
+        self.refuse_on_arrival(id, request, LIMIT_REACHED, state, now);
+    }
+
+    fn record_oversized(&mut self, id: ConnId, head: Head, start: &[u8], now: MonoTime) {
+        self.count_received(id);
+        self.stats.oversized.add(1);
+        let (connection, code) = (&mut self.connections[id], head.operation.code());
+        connection.oversized += 1;
+        let request = LargePacket::new(code, first_path(code, start), head.frame_len());
+        self.effects.push(Effect::Oversized(connection.peer, connection.session, request.clone()));
+        self.settings.recorder.oversized(connection.session, request, now);
+        connection.record_refused_if_doubled(connection.oversized, &self.settings.recorder);
+    }
+
+    #[inline(always)]
+    fn count_whole(&mut self, id: ConnId, request: &ClientRequest<'_>) {
+        self.count_received(id);
+        self.path_sampler.arrived(
+            id,
+            request.xid,
+            request.operation.nearest(),
+            &request.body,
+            request.received,
+        );
+    }
+
+    #[inline]
+    pub(in crate::frontend) fn count_received(&mut self, id: ConnId) {
+        self.stats.received.add(1);
+        self.connections[id].stats.received += 1;
+    }
+}

@@ -1,0 +1,327 @@
+//! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
+
+use ostler_tree::acl::AclList;
+use ostler_tree::{Change, EndCause, MultiResult, OpResult, State, Verdict};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
+use ostler_wire::{OpCode, ReplyWriter, event, keeper};
+
+use crate::command::CommandBuffer;
+use crate::frontend::Frontend;
+use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::frontend::extensions::keeper::znodes::has_writes;
+use crate::frontend::limits::refusals::{ErrorCodes, LIMIT_REACHED};
+use crate::frontend::read::set_watches::CATCH_UP_ZXID;
+use crate::frontend::request::ClientRequest;
+use crate::frontend::request::operation::Kind;
+use crate::frontend::request::request_queue::{RequestQueue, Wait};
+use crate::inbox::Published;
+use crate::reply::{encode_result, to_restore_result};
+use crate::{ConnId, ConnToken};
+
+impl Frontend {
+    /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
+    /// state's zxid is in its connection's output.
+    #[inline]
+    pub(in crate::frontend) fn drain_inbox(&mut self, state: &State, now: MonoTime) {
+        if self.inbox.is_waiting() {
+            self.handle_publications(state, now);
+        }
+        self.published = state.last_zxid();
+        self.has_keeper_writes = has_writes(state);
+        self.tenants.refresh(state, &*self.settings.admission, now);
+    }
+
+    fn handle_publications(&mut self, state: &State, now: MonoTime) {
+        for publication in self.inbox.take() {
+            for item in publication.items {
+                self.handle_published(item, publication.zxid, state, now);
+            }
+        }
+    }
+
+    fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: MonoTime) {
+        match item {
+            Published::Changed(change) => self.notify(&change, state, now),
+            Published::ChangedMany(changes) => {
+                changes.unpack().for_each(|change| self.notify(&change, state, now))
+            }
+            Published::BeforeWrite { id, pin } => self.serve_reads_before(id, &pin, state, now),
+            Published::Replied { id, verdict } => self.answer_write(id, verdict, state, now),
+            Published::SessionReady { connection, session, generation, timeout_ms } => {
+                self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
+            }
+            Published::AttachRefused { connection, exists } => {
+                if self.connections.is_open(connection)
+                    && let Phase::Connecting(connecting) = &self.connections[connection.id].phase
+                {
+                    if exists {
+                        self.close(connection.id, ConnectionEnd::AttachLost);
+                    } else {
+                        let has_read_only = connecting.has_read_only;
+                        self.refuse_session(connection.id, has_read_only);
+                    }
+                }
+            }
+            Published::BarrierPassed(ticket) => {
+                while let Some(token) = self.barriers.pop_passed(ticket) {
+                    self.barrier_passed(token, state);
+                }
+                self.stats.barriers.set(self.barriers.len() as u64);
+            }
+            Published::CommandCompleted => self.wake_blocked_reads(),
+            Published::SnapshotInstalled => {
+                for id in self.connection_ids() {
+                    let phase = &self.connections[id].phase;
+                    if matches!(phase, Phase::Established | Phase::Checking(_) | Phase::Connecting(_)) {
+                        self.close(id, ConnectionEnd::SnapshotInstalled);
+                    }
+                }
+                self.connections.unbind_all_sessions();
+                self.installs += 1;
+                self.commands = CommandBuffer::default();
+                self.handshakes.clear();
+            }
+            Published::StateReplaced => self.close_read_only(ConnectionEnd::SnapshotInstalled),
+            Published::SessionMoved { session, generation } => {
+                if let Some(id) = self.connections.of_session(session)
+                    && self.connections[id].generation < generation
+                {
+                    self.connections.unbind_session(session);
+                    self.close(id, ConnectionEnd::Moved);
+                }
+            }
+            Published::ProgramStarted { session, generation } => {
+                self.program_started(session, generation, state);
+            }
+            Published::Waited(session, waited) => {
+                if let Some(id) = self.connections.of_session(session) {
+                    self.shares.held_back.record(self.connections[id].holder.class(), waited, now);
+                    self.count_wait(id, waited, Millis::ZERO);
+                }
+            }
+            Published::Disconnect(disconnect) => self.disconnect(disconnect, now),
+            Published::SessionEnded { session, cause, zxid, closed_by } => {
+                self.end_session(session, cause, zxid, closed_by, now);
+            }
+        }
+    }
+
+    /// Continues the handshake or read that waited for a barrier.
+    fn barrier_passed(&mut self, token: ConnToken, state: &State) {
+        if !self.connections.is_open(token) {
+            return;
+        }
+        let connection = &mut self.connections[token.id];
+        match std::mem::replace(&mut connection.phase, Phase::Fresh) {
+            Phase::Checking(checking) => self.validate_reconnect(token.id, *checking, state),
+            phase => {
+                connection.phase = phase;
+                self.wake(token, Wait::Barrier);
+            }
+        }
+    }
+
+    /// Sends an event to every connection that watches and may read the znode.
+    fn notify(&mut self, change: &Change, state: &State, now: MonoTime) {
+        let mut notified = std::mem::take(&mut self.notified);
+        self.watches.trigger(change.event, &change.path, &mut notified);
+        if !notified.is_empty() {
+            self.stats.record_notified(change.event, notified.len(), now);
+            self.watching_changed();
+            let acl = Some(&change.acl).filter(|acl| !acl.allows(Perms::READ, &[]));
+            for id in notified.drain(..) {
+                self.send_event(id, (change.zxid, change.event, &change.path), acl, state, now);
+            }
+        }
+        self.notified = notified;
+    }
+
+    /// Sends the event of a triggered watch, if `acl` lets the connection read the znode. `None` stands for one that is open to all.
+    pub(in crate::frontend) fn send_event(
+        &mut self,
+        id: ConnId,
+        (zxid, event, path): (Zxid, EventType, &str),
+        acl: Option<&AclList>,
+        state: &State,
+        now: MonoTime,
+    ) {
+        self.count_watch(id, path);
+        let connections = self.connections.len();
+        let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
+        else {
+            return;
+        };
+        // The one-shot watch is used up even if the event is withheld, as in ZooKeeper. A proxy gets no notice of that, because
+        // any client can act as one. It sets the watch again after a move, as a client does after a reconnect.
+        let may_read =
+            state.settings().skip_acl || acl.is_none_or(|acl| acl.allows(Perms::READ, &connection.auth));
+        if !may_read {
+            return;
+        }
+        let zxid = if connection.decoder.is_restoring_watches() { CATCH_UP_ZXID } else { zxid };
+        event::encode(connection.output.bytes(), zxid, event, path);
+        connection.stats.sent += 1;
+        self.stats.sent.add(1);
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        self.stats.record_frame(bytes, now);
+        if self.flow.admit_event(connection, bytes, (&self.settings, connections)) {
+            self.flush(id);
+        } else {
+            // The client restores its watches when it reconnects.
+            self.close(id, ConnectionEnd::NotReading);
+        }
+    }
+
+    /// Returns the open connection whose oldest write in flight is this one. There is none if the write is from an older
+    /// connection of the session, or was applied out of sequence.
+    pub(in crate::frontend) fn awaiting_connection(&self, write: WriteId) -> Option<ConnId> {
+        let id = self.connections.of_session(write.session)?;
+        let connection = &self.connections[id];
+        let is_awaited = connection.generation == write.generation
+            && connection.end.is_none()
+            && connection.queue().oldest_write().is_some_and(|(sequence, _)| sequence == write.sequence);
+        is_awaited.then_some(id)
+    }
+
+    fn answer_write(&mut self, write: WriteId, verdict: Verdict, state: &State, now: MonoTime) {
+        let Some(id) = self.awaiting_connection(write) else { return };
+        let connection = &mut self.connections[id];
+        let (zxid, result) = match verdict {
+            Verdict::Applied { zxid, result, .. } => (zxid, result),
+            // The result arrives when the reconfig completes. Until then the request stays at the front.
+            Verdict::Pending => return,
+            // The sequence numbers of a current connection are always valid, so another connection must own the session
+            // now.
+            Verdict::Void(_) => return self.close(id, ConnectionEnd::Moved),
+        };
+        let ClientRequest { xid, operation, received, .. } =
+            self.flow.update_queue(connection, RequestQueue::pop_write).expect("checked above");
+        let op = operation.nearest();
+        #[cfg(debug_assertions)]
+        {
+            let previous = std::mem::replace(&mut connection.last_write_zxid, zxid);
+            debug_assert!(previous <= zxid, "the zxids of a connection's writes never decrease");
+        }
+        // The delete of a session's record is a multi in the log.
+        let is_kill = op == OpCode::Delete && matches!(result, Ok(OpResult::Multi(_)));
+        let is_restore = op == OpCode::SetData && matches!(result, Ok(OpResult::Multi(_)));
+        let result = match result {
+            _ if is_kill => Ok(OpResult::Deleted),
+            result if is_restore => to_restore_result(result, zxid),
+            result => result,
+        };
+        let is_refused = match &result {
+            Ok(OpResult::Multi(results)) => results.contains(&MultiResult::Failed(LIMIT_REACHED)),
+            result => matches!(result, Err(LIMIT_REACHED)),
+        };
+        let code =
+            if connection.error_codes() == ErrorCodes::Keeper { keeper::error_code } else { ErrorCode::code };
+        match &result {
+            _ if is_refused && connection.must_hide_outcome(LIMIT_REACHED, state) => {
+                connection.reply_error(xid, zxid, LIMIT_REACHED);
+            }
+            Ok(_) => encode_result(connection.output.bytes(), xid, zxid, &result, code),
+            &Err(error) => {
+                let code = connection.error_code(error);
+                ReplyWriter::begin_with_code(connection.output.bytes(), xid, zxid, code);
+            }
+        }
+        if is_refused {
+            self.count_refusal(id);
+        }
+        self.answered(id, op, xid, zxid, received, now);
+        let connection = &self.connections[id];
+        let may_resume = connection.flow.paused() == Some(Pause::Capacity)
+            && self.flow.is_within_share(connection, 0, &self.settings);
+        if may_resume || connection.due_read().is_some() {
+            self.make_runnable(id);
+        } else if !connection.queue().has_writes() {
+            if !connection.queue().is_empty()
+                || matches!(connection.flow.paused(), Some(Pause::Capacity | Pause::LongRequest))
+            {
+                self.make_runnable(id);
+            } else {
+                self.close_if_stopped(id);
+            }
+        }
+    }
+
+    fn end_session(
+        &mut self,
+        session: SessionId,
+        cause: EndCause,
+        zxid: Zxid,
+        closed_by: Option<WriteId>,
+        now: MonoTime,
+    ) {
+        let Some(id) = self.connections.unbind_session(session) else { return };
+        let connection = &mut self.connections[id];
+        // A closing connection gets no more events, so it must not see a later state.
+        if connection.end.is_none()
+            && let Some((sequence, &ClientRequest { xid, received, .. })) = connection.queue().oldest_write()
+            && closed_by == Some(WriteId { sequence, ..connection.newest_write() })
+        {
+            ReplyWriter::begin(connection.output.bytes(), xid, zxid, None);
+            self.answered(id, OpCode::CloseSession, xid, zxid, received, now);
+        }
+        // The client's heartbeats may have been stuck in the socket, which was paused because the client read no
+        // output.
+        let is_full = self.connections[id].flow.paused() == Some(Pause::Output);
+        self.close(
+            id,
+            match cause {
+                EndCause::Expired if is_full => ConnectionEnd::NotReading,
+                cause => ConnectionEnd::SessionEnded(cause),
+            },
+        );
+    }
+
+    /// Updates the statistics for a reply that was just appended to the output, and schedules a flush.
+    pub(in crate::frontend) fn answered(
+        &mut self,
+        id: ConnId,
+        op: OpCode,
+        xid: Xid,
+        zxid: Zxid,
+        received: MonoTime,
+        now: MonoTime,
+    ) {
+        let connection = &self.connections[id];
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        self.answered_with(id, (op, bytes), xid, zxid, received, now);
+    }
+
+    /// Like [`answered`](Self::answered), for a reply of known length that may be partly sent already.
+    pub(in crate::frontend) fn answered_with(
+        &mut self,
+        id: ConnId,
+        (op, bytes): (OpCode, usize),
+        xid: Xid,
+        zxid: Zxid,
+        received: MonoTime,
+        now: MonoTime,
+    ) {
+        if self.connections[id].refusals.has_failed {
+            return self.close(id, ConnectionEnd::Throttled);
+        }
+        if Kind::of(op) == Kind::Read {
+            self.charge_reply(id, op, bytes, now);
+        }
+        self.stats.sent.add(1);
+        self.path_sampler.answered(id, xid, bytes, now);
+        let connection = &mut self.connections[id];
+        // The exception is a read that closes its own connection because there is no memory for one of its watches.
+        debug_assert!(
+            matches!(connection.end, None | Some(ConnectionEnd::Throttled)),
+            "a closing connection gets no replies"
+        );
+        connection.stats.answered(op, xid, zxid);
+        self.untimed.push(connection.token, op, received);
+        // ZooKeeper does not count the handshake response.
+        if op != OpCode::CreateSession {
+            self.stats.record_frame(bytes, now);
+        }
+        self.flush(id);
+    }
+}

@@ -1,0 +1,323 @@
+//! Connections of `ostler proxy` (protocol, "Proxied connections").
+//!
+//! The proxy does not interpret requests. It learns from *notices* everything that the session's next connection must restore, and
+//! passes frames to its client only up to a progress notice. Each change of that state therefore has its notice in the one function
+//! that makes the change.
+
+mod inquiry;
+pub(in crate::frontend) mod replay;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ostler_recorder::{ENDS, end_index};
+use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{SessionId, Zxid};
+use ostler_wire::proxy::{
+    Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits,
+    WatchModes, Welcome,
+};
+use subtle::ConstantTimeEq as _;
+
+use crate::ConnId;
+use crate::frontend::Frontend;
+use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
+use crate::frontend::session::login::Login;
+
+use replay::Replay;
+
+/// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
+const KEEPALIVE_INTERVAL: Millis = Millis(250);
+
+/// A message authentication code.
+pub type Mac = [u8; 32];
+/// Returns a message's MAC under each secret that the servers share, the preferred one first.
+pub type Authenticator = Box<dyn Fn(&[u8]) -> Vec<Mac> + Send + Sync>;
+
+/// The data that the frontends of one server share for proxies.
+#[derive(Default)]
+pub struct ProxySupport {
+    pub(in crate::frontend) ensemble: u64,
+    authenticator: Option<Authenticator>,
+    /// Number of connected sessions.
+    sessions: AtomicUsize,
+}
+
+impl ProxySupport {
+    /// `ensemble` identifies the ensemble to any client, and is not 0. Without an `authenticator`, a session that has logged in by
+    /// SASL cannot be moved.
+    pub fn new(ensemble: u64, authenticator: Option<Authenticator>) -> Arc<ProxySupport> {
+        Arc::new(ProxySupport { ensemble, authenticator, sessions: AtomicUsize::new(0) })
+    }
+
+    pub fn ensemble(&self) -> u64 {
+        self.ensemble
+    }
+
+    /// Replaces a frontend's part of the session count.
+    pub(in crate::frontend) fn count_sessions(&self, counted: &mut usize, sessions: usize) {
+        self.sessions
+            .fetch_add(sessions.wrapping_sub(std::mem::replace(counted, sessions)), Ordering::Relaxed);
+    }
+
+    fn macs(&self, session: SessionId, user: &[u8]) -> Vec<Mac> {
+        let message = [b"ostler login ticket\0", &session.0.to_be_bytes()[..], user].concat();
+        self.authenticator.as_ref().map_or_else(Vec::new, |authenticator| authenticator(&message))
+    }
+
+    /// Returns a ticket that proves the login of `user` on `session`, and on no other session.
+    fn issue_ticket(&self, session: SessionId, user: &str) -> Option<Vec<u8>> {
+        let ticket = [&self.macs(session, user.as_bytes()).first()?[..], user.as_bytes()].concat();
+        (ticket.len() <= MAX_TICKET_BYTES).then_some(ticket)
+    }
+
+    fn verify_ticket<'t>(&self, session: SessionId, ticket: &'t [u8]) -> Option<&'t str> {
+        let (presented, user): (&Mac, _) = ticket.split_first_chunk()?;
+        let is_valid = self.macs(session, user).iter().any(|mac| mac.ct_eq(presented).into());
+        str::from_utf8(user).ok().filter(|_| is_valid)
+    }
+}
+
+/// The time of a frontend's next keepalives.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct KeepaliveTimer {
+    due: MonoTime,
+}
+
+/// The state of a connection that receives progress notices.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct Resumable {
+    /// Set for a proxy. A client that has only requested a replay gets no other notices.
+    pub(in crate::frontend) is_proxied: bool,
+    /// The reason why the proxy has moved the session to this connection.
+    pub(in crate::frontend) moved: Option<MoveReason>,
+    /// Set if frames were added since the last progress notice.
+    pub(in crate::frontend) owes_progress: bool,
+    pub(super) replay: Option<Replay>,
+}
+
+impl Connection {
+    pub(in crate::frontend) fn is_proxied(&self) -> bool {
+        self.resumable.as_ref().is_some_and(|resumable| resumable.is_proxied)
+    }
+
+    /// Whether a proxy waits for replies that are not in the output yet, or whose requests have not been read.
+    fn needs_keepalive(&self) -> bool {
+        self.is_proxied()
+            && matches!(self.phase, Phase::Established)
+            && self.end.is_none()
+            && self.output.len() == 0
+            && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
+    }
+
+    /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
+    pub(in crate::frontend) fn end_unless_polling(&self, end: ConnectionEnd) -> ConnectionEnd {
+        use ConnectionEnd::{NoSession, PeerClosed, SocketError, StatusAnswered};
+        let is_polling = self.polls_status && self.phase.is_sessionless();
+        if is_polling && matches!(end, PeerClosed | SocketError | NoSession) { StatusAnswered } else { end }
+    }
+
+    /// Appends a notice if the connection is a proxy's.
+    #[inline]
+    pub(in crate::frontend) fn notify_proxy(&mut self, notice: &Notice<'_>) {
+        if self.is_proxied() && self.end.is_none() {
+            notice.encode(self.output.bytes());
+        }
+    }
+
+    /// Appends a progress notice if one is owed. The frontend has published all events up to `published`.
+    pub(in crate::frontend) fn report_progress(&mut self, published: Zxid) {
+        let Some(resumable) = &mut self.resumable else { return };
+        // A partially received setWatches is neither restored nor absent.
+        if !self.decoder.is_restoring_watches()
+            && self.end.is_none()
+            && std::mem::take(&mut resumable.owes_progress)
+        {
+            let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
+            let (is_keeper, is_linearizable) = (self.is_keeper, self.is_linearizable);
+            let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
+            Notice::Progress { zxid, traits }.encode(self.output.bytes());
+        }
+    }
+
+    /// Tells a proxy why the connection closes, so that it can decide whether to move the session.
+    pub(in crate::frontend) fn report_closing(&mut self, end: ConnectionEnd, published: Zxid) {
+        if !self.is_proxied() || !matches!(self.phase, Phase::Established) {
+            return;
+        }
+        // These never interrupt the events of a transaction or a reply.
+        if matches!(
+            end,
+            ConnectionEnd::Shutdown | ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled
+        ) {
+            self.report_progress(published);
+        }
+        self.notify_proxy(&Notice::Closing { reason: ENDS[end_index(end)].into() });
+    }
+}
+
+impl Frontend {
+    /// Replaces the default, with which the ensemble has no identity and no tickets are issued.
+    #[must_use]
+    pub fn with_proxy_support(self, proxy_support: Arc<ProxySupport>) -> Frontend {
+        Frontend { proxy_support, ..self }
+    }
+
+    /// Applies a proxy's extension of the ConnectRequest for `session`. Fails if this server cannot continue that session.
+    pub(in crate::frontend) fn accept_hello(
+        &mut self,
+        id: ConnId,
+        hello: Hello<'_>,
+        session: SessionId,
+    ) -> Result<(), ConnectionEnd> {
+        if ![0, self.proxy_support.ensemble].contains(&hello.ensemble) {
+            return Err(ConnectionEnd::BadHandshake);
+        }
+        // After a restart, sessions may take all connections before the proxy polls.
+        self.settings.admission.note_proxy(self.connections[id].peer.ip());
+        if !hello.ticket.is_empty() {
+            let user = self.proxy_support.verify_ticket(session, hello.ticket);
+            let identities = user.and_then(|user| self.login_identities(user));
+            if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
+                return Err(ConnectionEnd::AuthFailed);
+            }
+            self.connections[id].login = Login::Restored;
+        }
+        let connection = &mut self.connections[id];
+        connection.is_keeper |= hello.traits.is_keeper;
+        connection.is_linearizable |= hello.traits.is_linearizable;
+        connection.retains_outcomes = hello.traits.queries_outcomes;
+        connection.resumable =
+            Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, ..Resumable::default() }));
+        self.replays.has_connections = true;
+        Ok(())
+    }
+
+    /// Extends the ConnectResponse that starts at offset `start` of a proxied connection's output.
+    pub(in crate::frontend) fn welcome_proxy(&mut self, id: ConnId, start: usize, state: &State) {
+        let connection = &mut self.connections[id];
+        if connection.is_proxied() {
+            let welcome = Welcome {
+                ensemble: self.proxy_support.ensemble,
+                server: self.settings.server,
+                generation: connection.generation,
+                max_frame: u32::try_from(self.settings.max_frame).unwrap_or(u32::MAX),
+            };
+            welcome.append_to(connection.output.bytes(), start);
+            let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
+            window.append_to(connection.output.bytes(), start);
+        }
+    }
+
+    /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.
+    pub fn restrict_to_moves(&mut self, id: ConnId) {
+        self.connections[id].is_surplus = true;
+    }
+
+    pub(in crate::frontend) fn refuse_surplus(&mut self, id: ConnId) {
+        self.settings.admission.surplus_refused(self.connections[id].peer);
+        self.close(id, ConnectionEnd::Throttled);
+    }
+
+    pub(in crate::frontend) fn send_keepalives(&mut self, now: MonoTime) {
+        if !self.replays.has_connections || now < self.keepalives.due {
+            return;
+        }
+        self.keepalives.due = now + KEEPALIVE_INTERVAL;
+        let waiting = self.connections.iter().filter(|connection| connection.needs_keepalive());
+        for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
+            self.flush(id);
+        }
+        // A progress notice ahead of a long reply would cover the watches of its read. This one has no effect.
+        let empty = Notice::Unwatched { modes: WatchModes::default(), path: "".into() };
+        for token in self.long_replies.preparing().collect::<Vec<_>>() {
+            if let Some(connection) = self.connections.by_token_mut(token)
+                && connection.is_proxied()
+                && connection.end.is_none()
+                && connection.output.unsent().is_empty()
+            {
+                empty.encode(connection.output.front());
+                self.flush(token.id);
+            }
+        }
+    }
+
+    /// Tells a proxy that a SASL exchange is complete. Without this notice it does not move the session.
+    pub(in crate::frontend) fn report_login(&mut self, id: ConnId, user: Option<&str>) {
+        let connection = &mut self.connections[id];
+        if connection.is_proxied()
+            && let Some(ticket) = user
+                .map_or(Some(Vec::new()), |user| self.proxy_support.issue_ticket(connection.session, user))
+        {
+            connection.notify_proxy(&Notice::LoggedIn { ticket: &ticket });
+        }
+    }
+
+    /// Answers a proxy's status request. The connection stays without a session.
+    pub(in crate::frontend) fn answer_status(&mut self, id: ConnId, state: &State, now: MonoTime) {
+        let membership = state.membership();
+        let members = membership.members.iter().filter(|_| self.settings.auth.required.is_empty());
+        let members = members.map(|(&slot, member)| {
+            let (host, port) = member.spec.client_endpoint().unwrap_or((&member.spec.addresses[0].host, 0));
+            MemberAddress { server: membership.id_of(slot), host: host.to_owned(), port }
+        });
+        let status = Status {
+            ensemble: self.proxy_support.ensemble,
+            server: self.settings.server,
+            is_serving: self.settings.lease.holds_for_all(now),
+            has_history: state.history_limits().bytes > 0,
+            sessions: u32::try_from(self.proxy_support.sessions.load(Ordering::Relaxed)).unwrap_or(u32::MAX),
+            members: members.collect(),
+        };
+        let connection = &mut self.connections[id];
+        (connection.has_requested_status, connection.polls_status) = (true, true);
+        self.settings.recorder.polled(connection.peer, now);
+        let own = membership.slot_of(self.settings.server).and_then(|slot| membership.members.get(&slot));
+        let voters = membership.members.values().filter(|member| member.spec.votes()).count();
+        let mut details = StatusDetails::default();
+        details.voters = u8::try_from(voters.max(1)).unwrap_or(u8::MAX);
+        details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
+        let spare = self.settings.admission.note_proxy(connection.peer.ip());
+        details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
+        let degradation = self.settings.ensemble.degradation();
+        details.is_degraded = degradation.is_some();
+        if let Some(crate::Degradation::Link(delay)) = degradation {
+            details.link_delay_ms = delay.get().try_into().unwrap_or(u32::MAX);
+        }
+        let start = connection.output.bytes().len();
+        status.encode(connection.output.bytes());
+        details.append_to(connection.output.bytes(), start);
+        self.flush(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sha2::Digest as _;
+
+    use super::*;
+
+    fn support(secrets: &'static [&str]) -> Arc<ProxySupport> {
+        let mac =
+            |secret: &str, message: &[u8]| sha2::Sha256::digest([secret.as_bytes(), message].concat()).into();
+        ProxySupport::new(
+            1,
+            Some(Box::new(move |message| secrets.iter().map(|secret| mac(secret, message)).collect())),
+        )
+    }
+
+    #[test]
+    fn a_ticket_is_valid_only_for_its_session_user_and_secret() {
+        let session = SessionId(7);
+        let ticket = support(&["old"]).issue_ticket(session, "bob").unwrap();
+        let rotated = support(&["new", "old"]);
+        assert_eq!(rotated.verify_ticket(session, &ticket), Some("bob"));
+        assert_eq!(rotated.verify_ticket(SessionId(8), &ticket), None);
+        assert_eq!(rotated.verify_ticket(session, &[&ticket[..32], b"root"].concat()), None);
+        assert_eq!(rotated.verify_ticket(session, &ticket[..31]), None);
+        assert_eq!(support(&["new"]).verify_ticket(session, &ticket), None);
+        assert_eq!(support(&[]).issue_ticket(session, "bob"), None);
+        assert_eq!(rotated.issue_ticket(session, &"x".repeat(MAX_TICKET_BYTES)), None);
+    }
+}

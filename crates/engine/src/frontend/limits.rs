@@ -1,0 +1,11 @@
+//! Decides who waits, is refused or is disconnected when memory, disk space or the frontend's time is short.
+//!
+//! This folder may use `request`, `connection` and `stats`. It pauses, resumes and closes connections. The limits that an operator
+//! sets for a tenant are in `extensions`.
+
+pub(super) mod ceiling;
+mod eviction;
+pub(super) mod flow_control;
+pub(super) mod growth;
+pub(super) mod refusals;
+pub(super) mod shares;

@@ -1,0 +1,10 @@
+//! The session of a connection: the handshake, authentication, the serving lease, read-only sessions, and why a session was lost.
+//!
+//! This folder may use `request`, `connection`, `stats` and `limits`. It sets the phase, session and identities of a connection.
+
+pub(super) mod assessment;
+mod disconnects;
+mod handshake;
+pub(super) mod leases;
+pub(super) mod login;
+pub(super) mod read_only;

@@ -1,0 +1,259 @@
+//! Determines why a connection has stopped working, for the [evidence](crate::evidence) of its session's expiry.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use ostler_recorder::{ClientKind, LargePacket, STALL_MS};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{Generation, SessionId};
+use ostler_wire::{OpCode, frame};
+
+use crate::Finding;
+use crate::frontend::Frontend;
+use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
+use crate::stalls::Stall;
+use crate::{ConnId, ConnToken};
+
+/// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
+pub(in crate::frontend) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
+/// A client whose last xid is above this has nearly exhausted the 32-bit counter.
+const LAST_XIDS: i32 = i32::MAX - (1 << 20);
+/// Input that is read within this time after a stall may have arrived during it.
+const BACKLOG_MS: Millis = Millis(1_000);
+/// Maximum number of interrupted handshakes kept.
+const INTERRUPTED: usize = 1_024;
+
+/// The state of a frontend's search for overdue heartbeats.
+#[derive(Debug)]
+pub(in crate::frontend) struct Assessment {
+    next_scan: MonoTime,
+    /// The newest connections that closed while their session was being created or attached, by serial number.
+    interrupted: BTreeMap<u64, Interrupted>,
+}
+
+#[derive(Debug)]
+struct Interrupted {
+    peer: SocketAddr,
+    client: ClientKind,
+    end: ConnectionEnd,
+    found: (Finding, Millis),
+}
+
+impl Assessment {
+    pub(in crate::frontend) fn new() -> Assessment {
+        Assessment { next_scan: MonoTime::MAX, interrupted: BTreeMap::new() }
+    }
+
+    /// Schedules a scan for a session that was just established.
+    pub(in crate::frontend) fn watch(&mut self, timeout_ms: u32, now: MonoTime) {
+        self.next_scan = self.next_scan.min(now + Millis::from(timeout_ms) / 2);
+    }
+}
+
+impl Frontend {
+    /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report.
+    pub(in crate::frontend) fn assess_connections(&mut self, now: MonoTime) {
+        if self.heartbeats.begin_report(now).is_some() {
+            // Input that arrived meanwhile may still be unread.
+            return;
+        }
+        if now < self.assessment.next_scan {
+            return;
+        }
+        let (mut next_scan, mut changed) = (MonoTime::MAX, Vec::new());
+        for connection in self.connections.iter().filter(|c| c.has_replicated_session()) {
+            let timeout = Millis::from(connection.timeout_ms);
+            let overdue_at = connection.activity.last_heard() + timeout / 2;
+            next_scan = next_scan.min(overdue_at.max(now + timeout / 8));
+            let is_healthy = overdue_at > now && connection.end.is_none();
+            if is_healthy || connection.activity.is_final {
+                continue;
+            }
+            // A closing connection stays until its client has read the remaining output.
+            let found = match connection.end {
+                Some(end) => self.assess_end(connection, end, now),
+                None => (self.assess_open(connection, now), Millis::ZERO),
+            };
+            if found.0 != connection.activity.finding || connection.end.is_some() {
+                changed.push((connection.token.id, found));
+            }
+        }
+        self.assessment.next_scan = next_scan;
+        for (id, (finding, stalled)) in changed {
+            let connection = &mut self.connections[id];
+            (connection.activity.finding, connection.activity.is_final) = (finding, connection.end.is_some());
+            // A close that is no failure, as at the end of the session, leaves the earlier finding.
+            if finding != Finding::None || connection.end.is_none() {
+                self.settings.recorder.assessed(connection.session, connection.generation, finding, stalled);
+            }
+        }
+    }
+
+    /// Records it if the client has nearly run out of xids. A request to close the session does not count: ClickHouse always
+    /// gives it the largest xid. Translated xids say nothing about the client's counter.
+    pub(in crate::frontend) fn assess_xids(&self, id: ConnId) {
+        let Connection { stats, transport: None, session, .. } = &self.connections[id] else { return };
+        if stats.last_op != Some(OpCode::CloseSession) && stats.last_xid.is_some_and(|xid| xid.0 > LAST_XIDS)
+        {
+            self.settings.recorder.xids_exhausted(*session);
+        }
+    }
+
+    /// Records the findings about a connection that is being removed.
+    pub(in crate::frontend) fn assess_removed(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
+        if let Some(interrupted) = self.interrupted(&self.connections[id], end, now) {
+            self.assessment.interrupted.insert(self.connections[id].token.serial, interrupted);
+            if self.assessment.interrupted.len() > INTERRUPTED {
+                self.assessment.interrupted.pop_first();
+            }
+        }
+        let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
+        if connection.polls_status {
+            recorder.polling_ended(connection.peer, now);
+        }
+        if !connection.has_replicated_session() {
+            return;
+        }
+        self.assess_xids(id);
+        let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
+        if finding != Finding::None && !connection.activity.is_final {
+            recorder.assessed(connection.session, connection.generation, finding, stalled);
+        }
+    }
+
+    /// Records the connection of a session whose client never received the response to its handshake.
+    pub(super) fn assess_interrupted(
+        &mut self,
+        token: ConnToken,
+        (session, generation): (SessionId, Generation),
+        timeout_ms: u32,
+        now: MonoTime,
+    ) {
+        let closing = self
+            .connections
+            .by_token(token)
+            .and_then(|connection| self.interrupted(connection, connection.end?, now));
+        let Some(Interrupted { peer, client, end, found: (finding, stalled) }) =
+            closing.or_else(|| self.assessment.interrupted.remove(&token.serial))
+        else {
+            return;
+        };
+        let recorder = &self.settings.recorder;
+        recorder.connected(session, generation, peer, timeout_ms, &[], now);
+        recorder.classified(session, generation, client);
+        recorder.disconnected(session, generation, end, Millis::ZERO, now);
+        if finding != Finding::None {
+            recorder.assessed(session, generation, finding, stalled);
+        }
+    }
+
+    fn interrupted(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> Option<Interrupted> {
+        let Phase::Connecting(connecting) = &connection.phase else { return None };
+        let end = connection.end.unwrap_or(end);
+        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, now) {
+            (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => {
+                (Finding::SlowHandshake, Millis::ZERO)
+            }
+            found => found,
+        };
+        Some(Interrupted { peer: connection.peer, client: connection.client_kind(), end, found })
+    }
+
+    fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
+        let patience = Millis::from(connection.timeout_ms) / 2;
+        let is_overdue = |since: MonoTime| now.since(since) >= patience + self.stalled_since(since, now);
+        match connection.flow.paused() {
+            None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
+            Some(_) if connection.output.blocked_since().is_some_and(is_overdue) => Finding::NotReading,
+            // The socket of a paused connection is not read, so nothing new is known.
+            Some(_) => connection.activity.finding,
+            None => Finding::None,
+        }
+    }
+
+    /// Returns the finding for a closed connection, and the duration of the stall if that is the finding. An earlier finding
+    /// takes precedence, because the close was not the first failure.
+    fn assess_end(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> (Finding, Millis) {
+        if self.finding_of(end) == Finding::None {
+            return (Finding::None, Millis::ZERO);
+        }
+        // Nothing is read from a closing connection, so its silence since then means nothing.
+        let earlier = if connection.end.is_some() {
+            connection.activity.finding
+        } else {
+            self.assess_open(connection, now)
+        };
+        match earlier {
+            Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed => {
+                (Finding::Overloaded, Millis::ZERO)
+            }
+            Finding::None => {
+                self.first_failure(end, connection.activity.last_heard(), connection.timeout_ms, now)
+            }
+            _ => (earlier, Millis::ZERO),
+        }
+    }
+
+    /// Returns the finding for a connection that worked until it closed, and was last heard at `heard`.
+    fn first_failure(
+        &self,
+        end: ConnectionEnd,
+        heard: MonoTime,
+        timeout_ms: u32,
+        now: MonoTime,
+    ) -> (Finding, Millis) {
+        // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
+        let third = Millis::from(timeout_ms) / 3;
+        let is_recent = |stall: &Stall| stall.ended + third > now && stall.ended + BACKLOG_MS > heard;
+        let stalled: Millis = self.heartbeats.stalls(now).filter(is_recent).map(Stall::length).sum();
+        let has_lost_lease =
+            end == ConnectionEnd::LeaseOver && stalled >= self.settings.lease.length(timeout_ms) / 2;
+        match self.finding_of(end) {
+            Finding::Gone if stalled >= third => (Finding::Stalled, stalled),
+            Finding::CutOff if has_lost_lease && stalled > Millis::ZERO => (Finding::Stalled, stalled),
+            // The client was evicted for stopping in the middle of a request.
+            Finding::Overloaded if end == ConnectionEnd::Throttled && now.since(heard) >= BACKLOG_MS => {
+                (Finding::ClientError, Millis::ZERO)
+            }
+            finding => (finding, Millis::ZERO),
+        }
+    }
+
+    fn finding_of(&self, end: ConnectionEnd) -> Finding {
+        use ConnectionEnd::*;
+        match end {
+            PeerClosed | SocketError => Finding::Gone,
+            BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
+            Throttled => Finding::Overloaded,
+            LeaseOver if self.settings.lease.is_drained() => Finding::Rebalanced,
+            LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
+            LeaseOver | SnapshotInstalled => Finding::CutOff,
+            Shutdown => Finding::Stopped,
+            Rebalanced => Finding::Rebalanced,
+            // The connection has no session, or is no longer the session's last.
+            NoSession | BadHandshake | SessionRefused | AttachLost | Moved | SessionEnded(_)
+            | TextAnswered | StatusAnswered | ReadOnlyOver => Finding::None,
+        }
+    }
+
+    fn stalled_since(&self, since: MonoTime, now: MonoTime) -> Millis {
+        self.heartbeats.stalls(now).map(|stall| stall.after(since)).sum()
+    }
+
+    /// Records a reply if it is too long for some clients. `bytes` includes the length prefix.
+    #[cold]
+    pub(in crate::frontend) fn note_large_reply(
+        &self,
+        id: ConnId,
+        op: OpCode,
+        path: &[u8],
+        bytes: usize,
+        now: MonoTime,
+    ) {
+        let connection = &self.connections[id];
+        if bytes > JAVA_REPLY_BYTES && connection.has_replicated_session() && !connection.is_keeper {
+            let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
+            self.settings.recorder.large_reply(connection.session, connection.generation, reply, now);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Enforces the serving lease on connections (invariant 8b).
+//!
+//! No request is taken from a connection whose lease has expired. The connection stays open while its client can be
+//! expected to wait, and continues if the lease is renewed.
+
+use ostler_types::time::{Millis, MonoTime};
+
+use crate::ConnId;
+use crate::frontend::Frontend;
+use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::lease::LeaseState;
+
+/// Interval between checks of all connections while some leases may have expired.
+const CHECK_INTERVAL_MS: Millis = Millis(10);
+
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct LeaseChecks {
+    next: MonoTime,
+    /// Whether a connection may be paused for [`Pause::Lease`].
+    has_paused: bool,
+}
+
+impl Frontend {
+    /// Whether requests may be taken from this connection.
+    #[inline]
+    pub(in crate::frontend) fn lease_holds(&self, id: ConnId, now: MonoTime) -> bool {
+        self.lease_state(id, now) == LeaseState::Valid
+    }
+
+    /// Closes a connection that cannot wait for a renewal any longer. Returns whether it did.
+    pub(in crate::frontend) fn close_if_lease_ended(&mut self, id: ConnId, now: MonoTime) -> bool {
+        let has_ended = self.lease_state(id, now) == LeaseState::Ended;
+        if has_ended {
+            self.close(id, ConnectionEnd::LeaseOver);
+        }
+        has_ended
+    }
+
+    /// Pauses or closes a connection that has input, unless its lease is valid.
+    #[inline]
+    pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
+        match self.lease_state(id, now) {
+            LeaseState::Suspended if self.wants_read(id) => {
+                self.pause(id, Pause::Lease);
+                self.lease_checks.has_paused = true;
+            }
+            LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
+            LeaseState::Valid | LeaseState::Suspended => {}
+        }
+    }
+
+    /// Closes connections whose lease has ended, and resumes those whose lease was renewed. Call this after reading all
+    /// available input, so that it counts as heartbeats.
+    #[inline]
+    pub(in crate::frontend) fn enforce_lease(&mut self, now: MonoTime) {
+        let LeaseChecks { next, has_paused } = self.lease_checks;
+        if (!has_paused && self.settings.lease.holds_for_all(now)) || now < next {
+            return;
+        }
+        self.lease_checks = LeaseChecks { next: now + CHECK_INTERVAL_MS, has_paused: false };
+        for id in self.connection_ids() {
+            let is_paused = self.connections[id].flow.paused() == Some(Pause::Lease);
+            self.lease_checks.has_paused |= is_paused;
+            match self.lease_state(id, now) {
+                LeaseState::Valid if is_paused => self.make_runnable(id),
+                LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
+                LeaseState::Valid | LeaseState::Suspended => {}
+            }
+        }
+        self.resume_if_ready(now);
+    }
+
+    fn lease_state(&self, id: ConnId, now: MonoTime) -> LeaseState {
+        let lease = &self.settings.lease;
+        if lease.holds_for_all(now) {
+            return LeaseState::Valid;
+        }
+        // Read-only sessions exist only while there is no contact with a quorum.
+        let Some(connection) = self.connections.get(id).filter(|it| !it.is_read_only) else {
+            return LeaseState::Valid;
+        };
+        let timeout_ms = match &connection.phase {
+            Phase::Established => return lease.state(connection.timeout_ms, now),
+            Phase::Checking(checking) => checking.timeout_ms,
+            Phase::Connecting(connecting) => connecting.timeout_ms,
+            Phase::Fresh | Phase::Text => return LeaseState::Valid,
+        };
+        if lease.admits(timeout_ms, now) { LeaseState::Valid } else { LeaseState::Ended }
+    }
+}

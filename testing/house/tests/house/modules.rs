@@ -1,4 +1,4 @@
-//! Checks that the top-level modules of the server's crates import each other in one direction.
+//! Checks that the top-level modules of the server's crates, and the folders of the frontend, import each other in one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,6 +10,26 @@ const LAYERED: [&str; 10] =
     ["engine", "move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
+/// The modules of `engine::frontend`. Each imports only from earlier ones.
+const FRONTEND: [&str; 10] = [
+    "request",
+    "connection",
+    "stats",
+    "limits",
+    "session",
+    "extensions",
+    "read",
+    "write",
+    "dispatch",
+    "leak_check",
+];
+/// The exceptions: files whose types hold the state of a later module.
+const HOLDS_LATER_STATE: [(&str, &[&str]); 4] = [
+    ("connection", &["extensions", "limits", "session", "stats"]),
+    ("limits/refusals", &["extensions"]),
+    ("request", &["extensions", "read"]),
+    ("request/decoder", &["read"]),
+];
 
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
@@ -100,6 +120,26 @@ fn top_level_modules_form_no_import_cycle() {
         assert!(imports.values().any(|imported| !imported.is_empty()), "no imports found in `{name}`");
         assert_eq!(cyclic_part(imports), Imports::new(), "import cycle in `{name}`");
     }
+}
+
+#[test]
+fn folders_of_the_frontend_import_in_one_direction() {
+    let rank = |name: &str| FRONTEND.iter().position(|module| *module == name);
+    let mut backwards = Imports::new();
+    for (path, text) in
+        modules_of("engine").iter().filter(|(path, _)| path[0] == "frontend" && path.len() > 1)
+    {
+        let own = rank(&path[1]).unwrap_or_else(|| panic!("`frontend::{}` belongs in a folder", path[1]));
+        for prefix in ["crate::frontend::".to_owned(), "super::".repeat(path.len() - 1)] {
+            let names = text.split(&prefix).skip(1).flat_map(first_segments);
+            for later in names.filter(|name| rank(name) > Some(own)) {
+                backwards.entry(path[1..].join("/")).or_default().insert(later.to_owned());
+            }
+        }
+    }
+    let allowed = HOLDS_LATER_STATE
+        .map(|(file, later)| (file.to_owned(), later.iter().map(|&name| name.to_owned()).collect()));
+    assert_eq!(backwards, Imports::from(allowed));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 // Command porcupine checks the register history on standard input for linearizability, and prints the keys of the registers that
-// fail as a JSON array. The input is written by src/compare/porcupine.rs.
+// fail as a JSON array. The input is written by src/plans/porcupine.rs.
 package main
 
 import (

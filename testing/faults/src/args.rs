@@ -19,7 +19,7 @@ pub struct Arguments {
     #[command(subcommand)]
     pub command: Option<Command>,
     #[command(flatten)]
-    pub plans: compare::Arguments,
+    pub plans: plans::Arguments,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -49,7 +49,7 @@ impl Command {
     pub fn run(&self) -> Result<bool> {
         match self {
             Command::Lifecycle(arguments) => lifecycle::run(arguments),
-            Command::Trial { dir, inside } => compare::trial::main(dir, *inside).map(|()| true),
+            Command::Trial { dir, inside } => plans::trial::main(dir, *inside).map(|()| true),
             Command::LifecycleTrial { dir, inside } => lifecycle::run_trial(dir, *inside).map(|()| true),
         }
     }

@@ -2,12 +2,12 @@
 
 mod args;
 mod client;
-mod compare;
 mod disk_faults;
 mod ensemble;
 mod isolation;
 mod lifecycle;
 mod network;
+mod plans;
 mod preload;
 mod reconfig;
 mod server;
@@ -44,7 +44,7 @@ const NOT_RUN: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.command.map_or_else(|| compare::run(&arguments.plans), |command| command.run()) {
+    match arguments.command.map_or_else(|| plans::run(&arguments.plans), |command| command.run()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => BROKEN.into(),
         Err(failure) => {

@@ -8,7 +8,7 @@ use super::operator::Operator;
 use super::site::{QUERY_INTERVAL, TIMEOUT};
 use super::step::{Adviser, Release};
 use crate::Result;
-use crate::compare::plan::name;
+use crate::plans::plan::name;
 
 /// Time within which the servers report a silent link or a stalled disk.
 const NOTICE: Duration = Duration::from_secs(8);

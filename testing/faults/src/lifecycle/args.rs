@@ -13,7 +13,7 @@ pub struct Arguments {
     #[arg(value_name = "CASE", required_unless_present_any = ["seeds", "plan"])]
     pub cases: Vec<String>,
     /// Run the plan of a seed, or of each seed from FIRST up to and excluding END
-    #[arg(long, value_name = "N|FIRST..END", value_parser = crate::compare::args::seeds)]
+    #[arg(long, value_name = "N|FIRST..END", value_parser = crate::plans::args::seeds)]
     pub seeds: Option<Range<u64>>,
     /// Run these steps, separated by semicolons or line breaks
     #[arg(long, value_name = "STEPS")]

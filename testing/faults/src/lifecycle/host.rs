@@ -9,7 +9,7 @@ use super::check::Check;
 use super::members::Members;
 use super::step::Release;
 use crate::Result;
-use crate::compare::injector::State;
+use crate::plans::injector::State;
 use crate::server::{Server, file, four_letter};
 use crate::timeline::Timeline;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::compare::parameters::Parsed;
+use crate::plans::parameters::Parsed;
 
 /// Number of hosts. A server's id is the number of its host.
 pub const HOSTS: u8 = 5;

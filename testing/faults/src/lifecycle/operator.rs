@@ -9,7 +9,7 @@ use super::site::Site;
 use super::step::{Release, Step, Victim};
 use super::trial::Outcome;
 use crate::Result;
-use crate::compare::condition::{Condition, Fault};
+use crate::plans::condition::{Condition, Fault};
 
 /// Time for the clients between two steps.
 const PAUSE: Duration = Duration::from_millis(200);

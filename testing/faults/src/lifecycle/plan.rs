@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::step::Step;
-use crate::compare::parameters::Parsed;
+use crate::plans::parameters::Parsed;
 
 /// Preparations, one `form`, and any other steps.
 #[derive(Clone, Debug, Serialize, Deserialize)]

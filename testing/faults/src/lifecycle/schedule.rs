@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::compare::condition::{Condition, Fault};
-use crate::compare::injector::State;
+use crate::plans::condition::{Condition, Fault};
+use crate::plans::injector::State;
 
 pub struct Schedule {
     faults: Vec<Scheduled>,

@@ -6,9 +6,9 @@ use std::str::FromStr;
 use clap::ValueEnum;
 
 use super::members::{Members, host};
-use crate::compare::condition::{Condition, Fault};
-use crate::compare::parameters::Parsed;
-use crate::compare::plan::name;
+use crate::plans::condition::{Condition, Fault};
+use crate::plans::parameters::Parsed;
+use crate::plans::plan::name;
 
 #[derive(Clone, Debug)]
 pub enum Step {

@@ -9,7 +9,7 @@ use super::clients::{Clients, ROOT};
 use super::operator::Operator;
 use super::plan::Plan;
 use super::site::Site;
-use crate::compare::trial::{INPUT, OUTPUT, read, spawn, write};
+use crate::plans::trial::{INPUT, OUTPUT, read, spawn, write};
 use crate::workload::round::block_on;
 use crate::{Failure, Result, isolation, trees};
 

@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{CheckResult, Workload, lock, membership, queue, register, set, watch};
 use crate::client::Error;
-use crate::compare::plan::{Plan, name};
-use crate::compare::porcupine;
 use crate::ensemble::RECOVERY_TIMEOUT;
+use crate::plans::plan::{Plan, name};
+use crate::plans::porcupine;
 use crate::session::{Counts, RoundContext, Session};
 use crate::timeline::Timeline;
 use crate::trees::{self, Tree};

@@ -70,7 +70,7 @@ pub fn pick(rng: &mut Rng, words: &'static str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::plan::Plan;
+    use crate::plans::plan::Plan;
 
     #[test]
     fn seeds_give_valid_plans_of_every_kind() {

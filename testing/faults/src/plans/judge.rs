@@ -237,7 +237,7 @@ pub fn rounded(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::outcome::Lock;
+    use crate::plans::outcome::Lock;
 
     type Change = fn(&mut Outcome);
 

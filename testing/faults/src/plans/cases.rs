@@ -74,7 +74,7 @@ pub const CASES: &[(&str, &str)] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::plan::Plan;
+    use crate::plans::plan::Plan;
 
     #[test]
     fn every_case_is_a_valid_plan() {

@@ -67,7 +67,7 @@ pub(super) struct Placement {
     handicapped: u32,
     outranked: u32,
     pub(super) stopping_until: MonoTime,
-    /// The last suspension for a handicap.
+    /// The last suspension, as for a handicap.
     last_suspension: Option<Backoff>,
     pub(super) placed_term: Term,
     without_alternative_since: Option<MonoTime>,
@@ -171,7 +171,10 @@ impl Core {
         let view = self.service_view(now);
         let Some(succession) = self.succession(&view) else { return };
         let listed = succession.candidates().filter(|member| lines.contains_key(&member.server));
-        if let Some(member) = succession.best(listed).filter(|_| self.replicator.may_propose()) {
+        if let Some(member) = succession.best(listed)
+            && self.placement.transfer.is_none()
+            && self.replicator.may_propose()
+        {
             self.transfer(member.node, TransferReason::Unlisted, now);
         }
     }
@@ -272,8 +275,10 @@ impl Core {
         let transfer = self.placement.transfer.take_if(|transfer| transfer.term < term);
         let Some(Transfer { reason, .. }) = transfer.filter(|transfer| transfer.to == leader) else { return };
         match reason {
-            TransferReason::Requested | TransferReason::Unlisted => self.placement.placed_term = term,
-            TransferReason::Handicap(_) | TransferReason::Disk => self.placement.suspend(now),
+            TransferReason::Requested => self.placement.placed_term = term,
+            TransferReason::Handicap(_) | TransferReason::Disk | TransferReason::Unlisted => {
+                self.placement.suspend(now)
+            }
             TransferReason::Drained | TransferReason::Priority => {}
         }
         if let Some(link) = self.links.get(&leader) {

@@ -35,10 +35,13 @@ enum Lag {
 }
 
 impl Lag {
-    fn next(self, is_behind: bool, now: MonoTime) -> Lag {
+    fn next(self, durable: LogIndex, committed: [LogIndex; LAG_INTERVALS + 1], now: MonoTime) -> Lag {
+        // An empty log is behind, however recently the first entries were committed.
+        let lacks = |index: LogIndex| durable < index.max(LogIndex(1));
         match self {
-            Lag::CatchingUp if is_behind => self,
-            _ if is_behind => Lag::FallenBehind(now),
+            // It must have what is due at the end of this interval, or it would count until then.
+            Lag::CatchingUp if lacks(committed[1]) => self,
+            _ if lacks(committed[0]) => Lag::FallenBehind(now),
             Lag::FallenBehind(at) if now.since(at) < RECOVERY_MS => self,
             _ => Lag::KeepingUp,
         }
@@ -66,10 +69,9 @@ impl Core {
         let mut peers = self.replicator.progress();
         peers.retain(|peer| self.links.get(&peer.node).is_some_and(|link| link.up));
         let own = (self.replicator.node_id(), self.replicator.durable());
-        // An empty log is behind, however recently the first entries were committed.
-        let due = lags.committed[0].max(LogIndex(1));
         for (node, durable) in peers.iter().map(|peer| (peer.node, peer.matched)).chain([own]) {
-            lags.disks.insert(node, known.remove(&node).unwrap_or_default().next(durable < due, now));
+            lags.disks
+                .insert(node, known.remove(&node).unwrap_or_default().next(durable, lags.committed, now));
         }
     }
 

@@ -395,7 +395,7 @@ fn edited_lines_wait_for_their_servers_and_for_an_upgrade_and_need_reconfig_off(
 }
 
 #[test]
-fn a_leader_that_the_new_servers_do_not_know_hands_over_for_good() {
+fn a_leader_that_the_new_servers_do_not_know_hands_over_whatever_its_priority() {
     let mut world = World::led_by_first(3);
     world.core(1).settings.placement.priority = 9;
     world.pass(Millis(3_000));

@@ -26,7 +26,8 @@ impl Operator {
             self.settle()?;
         }
         self.freeze_faults()?;
-        let deadline = Instant::now() + if self.site.faults.is_active() { Duration::ZERO } else { PATIENCE };
+        let has_faults = self.site.faults.is_active();
+        let deadline = Instant::now() + if has_faults { Duration::ZERO } else { PATIENCE };
         let mut is_approved = self.ask(adviser, id)?;
         while !is_approved && Instant::now() < deadline {
             self.site.sleep(if adviser == Adviser::Mntr { QUERY_INTERVAL } else { COMMAND_INTERVAL })?;
@@ -44,7 +45,7 @@ impl Operator {
             self.site.start(&[id])?;
         }
         self.site.faults.is_frozen = false;
-        Ok(true)
+        Ok(is_approved || has_faults)
     }
 
     /// Keeps the active faults as they are, and waits until the servers can have noticed them.

@@ -25,6 +25,7 @@ pub const CASES: &[(&str, &str)] = &[
     ("hung-disk-drain", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try drain 3"),
     ("hung-disk-status", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try status 3"),
     ("hung-disk-mntr", "form 1,2,3; settle; move-leader 1; fault 2 stalled-disk:for=1s; try mntr 3"),
+    ("approvals", "form 1,2,3; settle; try upgrade-check 1; try status 2; try mntr 3; try drain 1"),
     ("wipe-in-turn", "form 1,2,3; settle; move-leader 1; wipe 2; try mntr 3"),
     ("backup", "form 1,2,3; settle; backup; restore 2"),
     ("upgrade", "install old; form 1,2,3; settle; upgrade 1; upgrade 2; upgrade 3"),

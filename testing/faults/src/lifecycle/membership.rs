@@ -42,6 +42,11 @@ impl Operator {
             return Ok(false);
         }
         self.prepare_change(false)?;
+        // If no voter in the new lines has the data, they bootstrap a second ensemble.
+        let has_data = |id: &u8| self.members.voters().contains(id) && !self.site.host(*id).is_damaged;
+        if !members.voters().iter().any(has_data) {
+            self.settle()?;
+        }
         self.before_edit = Some(self.intend(members.clone()));
         let on = on.map_or_else(|| self.new_servers_first(), <[u8]>::to_vec);
         on.into_iter().filter(|&id| members.contains(id)).try_for_each(|id| self.deploy(id, members))?;

@@ -2,10 +2,12 @@
 //! shrunk. One that does not apply is skipped, and one that would endanger a majority first waits for the ensemble to settle.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::check::Check;
+use super::command::COMMAND_INTERVAL;
 use super::members::{HOSTS, Members};
-use super::site::Site;
+use super::site::{Site, TIMEOUT};
 use super::step::{Release, Step, Victim};
 use super::trial::Outcome;
 use crate::Result;
@@ -28,11 +30,13 @@ pub struct Operator {
     pub backup: Option<u64>,
     /// Hosts with a copy of their directory from the current cluster and membership.
     pub saved_directories: BTreeSet<u8>,
+    /// Whether a step that does not take effect is repeated, and fails the run in the end.
+    pub insists: bool,
     pub outcome: Outcome,
 }
 
 impl Operator {
-    pub fn new(site: Site) -> Operator {
+    pub fn new(site: Site, insists: bool) -> Operator {
         Operator {
             site,
             members: Members::default(),
@@ -42,6 +46,7 @@ impl Operator {
             uses_reconfig: false,
             backup: None,
             saved_directories: BTreeSet::new(),
+            insists,
             outcome: Outcome::default(),
         }
     }
@@ -51,7 +56,7 @@ impl Operator {
         self.site.timeline.record(format!("STEP {}: {step}", self.outcome.steps));
         let left_out = self.missing_option(step);
         self.outcome.left_out.extend(left_out.map(str::to_owned));
-        if left_out.is_some() || !self.dispatch(step)? {
+        if left_out.is_some() || !self.attempt(step)? {
             self.site.timeline.record("skipped");
             self.outcome.skipped += 1;
             return Ok(());
@@ -82,6 +87,20 @@ impl Operator {
                 Some("link faults, which need --netns")
             }
             _ => None,
+        }
+    }
+
+    fn attempt(&mut self, step: &Step) -> Result<bool> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let has_applied = self.dispatch(step)?;
+            if has_applied || !self.insists {
+                return Ok(has_applied);
+            }
+            if Instant::now() > deadline {
+                return Err(Check::Procedure.broken(format!("`{step}` has no effect")));
+            }
+            self.site.sleep(COMMAND_INTERVAL)?;
         }
     }
 

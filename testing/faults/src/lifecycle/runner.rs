@@ -51,6 +51,9 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
     if failed.is_empty() && not_run > 0 {
         return Err(Failure::Run(format!("{not_run} of the runs could not be carried out")));
     }
+    if failed.is_empty() && passed > 1 && outcomes().all(|outcome| outcome.lock_writes == 0) {
+        return Err(Failure::Run("no client has ever held the lock".into()));
+    }
     Ok(failed.is_empty())
 }
 
@@ -101,7 +104,8 @@ impl Runner<'_> {
 
     fn run_one(&self, name: &str, plan: &Plan) -> Result<Outcome> {
         let (started, dir) = (Instant::now(), self.dir.join(name));
-        let outcome = self.attempt(plan, &dir)?;
+        let is_named = CASES.iter().any(|case| case.0 == name);
+        let outcome = self.attempt(plan, is_named, &dir)?;
         let Outcome { steps, skipped, writes, lock_writes, stops, .. } = outcome;
         let summary = format!(
             "{:.0} s: {steps} steps ({skipped} skipped), {writes} writes, {lock_writes} under the lock, {stops} approved stops",
@@ -115,7 +119,7 @@ impl Runner<'_> {
             "{name}: FAILED after {summary}\n  {violation}\n  --plan '{plan}'\n  files: {}",
             dir.display()
         );
-        if self.arguments.shrink > 0 && CASES.iter().all(|case| case.0 != name) {
+        if self.arguments.shrink > 0 && !is_named {
             self.shrink(name, plan, steps, title(violation));
         }
         Ok(outcome)
@@ -131,14 +135,14 @@ impl Runner<'_> {
             }
             attempts += 1;
             let dir = self.dir.join(format!("{name}.{attempts}"));
-            let outcome = self.attempt(plan, &dir).ok()?;
+            let outcome = self.attempt(plan, false, &dir).ok()?;
             (title(&outcome.violation?) == check).then(|| files = dir).map(|()| outcome.steps)
         });
         println!("{name}: shrunk in {attempts} runs\n  --plan '{shortest}'\n  files: {}", files.display());
     }
 
-    fn attempt(&self, plan: &Plan, dir: &Path) -> Result<Outcome> {
-        let outcome = Trial { plan: plan.clone(), options: self.options.clone() }.spawn(dir)?;
+    fn attempt(&self, plan: &Plan, is_named: bool, dir: &Path) -> Result<Outcome> {
+        let outcome = Trial { plan: plan.clone(), is_named, options: self.options.clone() }.spawn(dir)?;
         if outcome.violation.is_none() && self.arguments.dir.is_none() {
             crate::server::file(dir, std::fs::remove_dir_all(dir))?;
         }

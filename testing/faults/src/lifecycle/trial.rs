@@ -16,6 +16,8 @@ use crate::{Failure, Result, isolation, trees};
 #[derive(Serialize, Deserialize)]
 pub struct Trial {
     pub plan: Plan,
+    /// Whether the plan is a named case, which proves nothing unless each of its steps takes effect.
+    pub is_named: bool,
     pub options: Options,
 }
 
@@ -60,7 +62,7 @@ impl Trial {
     }
 
     fn run(&self, dir: &Path) -> Result<Outcome> {
-        let mut operator = Operator::new(Site::new(&self.options, dir)?);
+        let mut operator = Operator::new(Site::new(&self.options, dir)?, self.is_named);
         match self.perform(&mut operator) {
             Err(Failure::Broken(violation)) => {
                 operator.site.timeline.record(format!("BROKEN: {violation}"));
@@ -76,6 +78,8 @@ impl Trial {
         let clients = Clients::start(&operator.site);
         self.plan.steps().iter().try_for_each(|step| operator.perform(step))?;
         operator.site.await_end_of_faults()?;
+        // A wrong file must not have changed the members either.
+        operator.is_changing = true;
         operator.settle()?;
         operator.await_health()?;
         clients.stop()?;

@@ -1,12 +1,13 @@
 //! Valid requests in any order, against the state and against the sequential model of its tests.
 
 #[allow(dead_code, unreachable_pub, reason = "part of other crates' tests")]
-#[path = "../../crates/tree/tests/agreement/mod.rs"]
+#[path = "../../crates/tree/tests/tree/support/agreement.rs"]
 mod agreement;
-#[path = "../../crates/tree/tests/commands/mod.rs"]
+#[allow(dead_code, reason = "part of other crates' tests")]
+#[path = "../../crates/tree/tests/tree/support/commands.rs"]
 mod commands;
 #[allow(dead_code, unreachable_pub, reason = "part of other crates' tests")]
-#[path = "../../crates/tree/tests/model/mod.rs"]
+#[path = "../../crates/tree/tests/tree/support/model.rs"]
 mod model;
 
 use proptest::strategy::{Strategy, ValueTree};

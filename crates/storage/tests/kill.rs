@@ -3,6 +3,8 @@
 //!
 //! The test starts itself again as the process to be killed. That process reports on its standard error the records
 //! that it has recovered, is about to append, and has acknowledged.
+//!
+//! This is a separate program, because a child would briefly inherit the directory locks of other tests.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};

@@ -1,4 +1,6 @@
 //! The real disk performs each operation and propagates every operating system error.
+//!
+//! This is a separate program, because it changes the current directory and counts the bytes that the process reads.
 
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;

@@ -79,7 +79,7 @@ impl StoresServerSessions for Unexpired<dyn StoresServerSessions> {
 }
 
 /// Reads the client's chain from rustls's encoding of a `ServerSessionValue`, which has no accessor for it. The encoding is not a
-/// stable interface: the resumption tests in `tests/handshakes.rs` fail if it changes.
+/// stable interface: the resumption tests in `tests/tls/handshakes.rs` fail if it changes.
 fn client_certificates(mut session: &[u8]) -> Option<Vec<CertificateDer<'_>>> {
     let rest = &mut session;
     if flag(rest)? {

@@ -10,7 +10,7 @@
 //! arrive, late and in part; the leader drops a forwarded command; a server crashes; a server installs a snapshot
 //! instead of applying entries; the leader expires the session.
 //!
-//! Each field of [`Rules`] is one rule of the design. With all rules, every property holds. `tests/forwarding.rs` shows
+//! Each field of [`Rules`] is one rule of the design. With all rules, every property holds. `tests/model/forwarding.rs` shows
 //! that removing any one rule violates a property.
 
 mod describe;

@@ -1,0 +1,8 @@
+//! Tests of key stores and handshakes through the public API.
+
+mod common;
+mod damage;
+mod formats;
+mod handshakes;
+mod reload;
+mod trust;

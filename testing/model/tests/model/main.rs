@@ -1,0 +1,8 @@
+//! Exhaustive searches of the models.
+
+mod boot;
+mod epoch;
+mod forwarding;
+mod lagging_disk;
+mod lease;
+mod silence;

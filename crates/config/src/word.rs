@@ -84,6 +84,8 @@ pub enum LeaderWord {
 }
 
 impl LeaderWord {
+    pub const ALL: [LeaderWord; 2] = [LeaderWord::Rqld, LeaderWord::Ydld];
+
     pub fn as_str(self) -> &'static str {
         match self {
             LeaderWord::Rqld => "rqld",
@@ -92,7 +94,7 @@ impl LeaderWord {
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Option<LeaderWord> {
-        [LeaderWord::Rqld, LeaderWord::Ydld].into_iter().find(|word| word.as_str().as_bytes() == bytes)
+        LeaderWord::ALL.into_iter().find(|word| word.as_str().as_bytes() == bytes)
     }
 }
 

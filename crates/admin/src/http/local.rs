@@ -62,13 +62,9 @@ impl LocalSocket {
             let _ = std::os::unix::fs::lchown(&socket.path, owner, None);
         }
         listener.set_nonblocking(true)?;
-        let mut routes = Routes::new(ContextSlot::new(context.clone().into()));
-        api::add(&mut routes);
         let description =
             serde_json::json!({ "addresses": addresses, "path": socket.path.to_string_lossy() }).to_string();
-        routes.add(Method::GET, "/local", move |_| {
-            std::future::ready(reply(StatusCode::OK, "application/json", description.clone()))
-        });
+        let routes = local_routes(ContextSlot::new(context.clone().into()), description);
         let _runtime = http.enter();
         let listener = LocalListener {
             listener: UnixListener::from_std(listener)?,
@@ -89,6 +85,16 @@ impl Drop for LocalSocket {
         // If this fails, the next start removes the file.
         let _ = std::fs::remove_file(&self.path);
     }
+}
+
+/// Returns the routes of the socket. `description` is the JSON of `/local`.
+pub fn local_routes(context: ContextSlot, description: String) -> Routes {
+    let mut routes = Routes::new(context);
+    api::add(&mut routes);
+    routes.add(Method::GET, "/local", move |_| {
+        std::future::ready(reply(StatusCode::OK, "application/json", description.clone()))
+    });
+    routes
 }
 
 /// Whether `uid` identifies a single user, given the user namespace of this process.

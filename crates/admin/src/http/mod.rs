@@ -36,7 +36,7 @@ use std::time::Duration;
 use authenticator::Authenticator;
 pub use context::{Context, ContextSlot};
 pub use https::Https;
-pub use local::LocalSocket;
+pub use local::{LocalSocket, local_routes};
 use login_throttle::LoginThrottle;
 pub(crate) use login_throttle::evict_oldest;
 pub use request::{Client, Request};

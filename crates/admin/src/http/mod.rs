@@ -10,7 +10,7 @@
 //!
 //! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function
 //! adds a handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
-//! `Routes::add_guarded`.
+//! `Routes::add_guarded`. Every page needs a row in `crates/server/src/server/access_tests/http.txt`.
 
 mod activity;
 pub mod api;

@@ -1,5 +1,14 @@
 //! Sends a request to every route of the HTTP port, from peers that the client ports treat differently. The requests go straight to
 //! the routes, so that they can have the addresses of other machines.
+//!
+//! The tests in this file take each route's [`Need`] as given, and vary the settings. The submodules compare every route, word and
+//! opcode with a [`table`] that is independent of the code.
+
+mod fixture;
+mod http;
+mod opcodes;
+mod table;
+mod words;
 
 use http_body_util::BodyExt as _;
 use hyper::Method;
@@ -12,12 +21,6 @@ use tempfile::TempDir;
 
 use crate::Server;
 
-/// The routes that need no identity. Adding a route here exposes it to every client that can reach the port.
-const PUBLIC: &str = "/ /api/v1/events /api/v1/history /api/v1/leader /api/v1/load /api/v1/login /api/v1/logout /api/v1/members \
-    /api/v1/overview /api/v1/whoami /commands /commands/ /commands/get_trace_mask /commands/gtmk /commands/is_read_only /commands/isro /commands/last_snapshot /commands/lead \
-    /commands/leader /commands/lsnp /commands/mntr /commands/monitor /commands/observers /commands/obsr /commands/ruok \
-    /commands/server_stats /commands/srvr /commands/voting_view /commands/watch_summary /commands/wchs /commands/zabstate /console \
-    /health /livez /metrics /ready /readyz /api/v1/servers/ /console/";
 /// The address of the client ports.
 const CLIENTS: &str = "127.0.0.2";
 const SUPER: (&str, &str) = ("authorization", "digest super:secret");
@@ -26,7 +29,7 @@ const INVENTED: (&str, &str) = ("authorization", "digest any:body");
 struct World {
     routes: Routes,
     server: Server,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,10 +72,13 @@ impl World {
              DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n{}\n",
             settings.replace("STORES", &stores)
         );
-        let config = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap().config;
+        let file = dir.path().join("zoo.cfg");
+        std::fs::write(&file, &text).unwrap();
+        std::fs::write(dir.path().join("myid"), "1").unwrap();
+        let config = parse(file.to_str().unwrap(), text.as_bytes(), &Overrides::default()).unwrap().config;
         let admin = config.admin.clone().unwrap();
         let server = Server::start(config).unwrap();
-        World { routes: admin_routes(&admin, server.http_context(), &Default::default()), server, _dir: dir }
+        World { routes: admin_routes(&admin, server.http_context(), &Default::default()), server, dir }
     }
 
     async fn ask(&self, peer: Peer, method: Method, path: &str, body: &'static str) -> (u16, String) {
@@ -136,12 +142,11 @@ fn znodes(need: Need) -> bool {
 }
 
 #[tokio::test]
-async fn only_health_and_statistics_are_public() {
+async fn public_routes_show_no_znodes() {
     let world = plain("");
     let is_public =
         |(_, method, need): &(&str, Option<Method>, Need)| method.is_some() && *need == Need::Nothing;
     let public: Vec<&str> = world.routes.table().filter(is_public).map(|route| route.0).collect();
-    assert_eq!(public.join(" "), PUBLIC);
     assert_eq!(
         world.ask(LOCAL, Method::POST, "/api/v1/znode", r#"{"path":"/hidden","text":"hidden"}"#).await.0,
         201

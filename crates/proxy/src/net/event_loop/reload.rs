@@ -85,8 +85,12 @@ impl EventLoop {
     }
 
     /// Neither reads nor writes a socket, so that a trial can call it.
-    pub(in crate::net) fn restore(&mut self, state: LoopState, descriptors: &mut Incoming) -> io::Result<()> {
-        let now = clock::now();
+    pub(in crate::net) fn restore(
+        &mut self,
+        state: LoopState,
+        descriptors: &mut Incoming,
+        now: MonoTime,
+    ) -> io::Result<()> {
         self.starting_until = state.starting_until;
         self.cx.servers.continue_from(state.servers);
         // The state does not tell which of the programs a watched process runs.

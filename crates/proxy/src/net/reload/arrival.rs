@@ -58,7 +58,9 @@ impl Arrival {
     }
 
     pub(in crate::net) fn restore(&mut self, event_loop: &mut EventLoop) -> io::Result<()> {
-        self.event_loop.take().map_or(Ok(()), |state| event_loop.restore(state, &mut self.descriptors))
+        self.event_loop
+            .take()
+            .map_or(Ok(()), |state| event_loop.restore(state, &mut self.descriptors, clock::now()))
     }
 
     /// Reports the success.

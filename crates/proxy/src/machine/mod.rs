@@ -18,6 +18,8 @@ mod replies;
 mod requests;
 mod resume;
 mod servers;
+#[cfg(all(test, target_os = "linux"))]
+pub(crate) mod stages;
 pub mod state;
 mod watches;
 

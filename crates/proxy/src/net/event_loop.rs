@@ -216,6 +216,11 @@ impl EventLoop {
         Ok(())
     }
 
+    #[cfg(all(test, target_os = "linux"))]
+    pub(super) fn parts(&mut self) -> (&mut Slab<Client>, &mut Context) {
+        (&mut self.clients, &mut self.cx)
+    }
+
     fn timeout(&self, now: MonoTime) -> Duration {
         let accept_at = self.accept_at.filter(|_| self.starting_until.is_none()).unwrap_or(MonoTime::MAX);
         let deadline = (self.last_housekeeping + HOUSEKEEPING).min(self.next_timer).min(accept_at);

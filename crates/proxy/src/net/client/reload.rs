@@ -147,3 +147,6 @@ impl ClientState<Relay> {
         })
     }
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests;

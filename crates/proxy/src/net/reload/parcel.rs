@@ -48,7 +48,7 @@ impl Incoming {
     }
 }
 
-pub(super) struct Parcel<'a> {
+pub(in crate::net) struct Parcel<'a> {
     state: File,
     descriptors: Outgoing<'a>,
     /// The length of the encoded state.
@@ -56,7 +56,7 @@ pub(super) struct Parcel<'a> {
 }
 
 impl<'a> Parcel<'a> {
-    pub(super) fn new(state: &impl Serialize, descriptors: Outgoing<'a>) -> io::Result<Parcel<'a>> {
+    pub(in crate::net) fn new(state: &impl Serialize, descriptors: Outgoing<'a>) -> io::Result<Parcel<'a>> {
         let file = system::memory_file()?;
         state::encode(state, BufWriter::with_capacity(64 << 10, &file))?;
         Ok(Parcel { bytes: file.metadata()?.len(), state: file, descriptors })
@@ -67,7 +67,7 @@ impl<'a> Parcel<'a> {
     }
 
     /// Does not wait for the receiver.
-    pub(super) fn send(&self, socket: &UnixStream) -> io::Result<()> {
+    pub(in crate::net) fn send(&self, socket: &UnixStream) -> io::Result<()> {
         let all = [&[self.state.as_fd()], &self.descriptors.0[..]].concat();
         let mut batches = all.chunks(BATCH).peekable();
         while let Some(batch) = batches.next() {
@@ -81,7 +81,7 @@ impl<'a> Parcel<'a> {
     }
 }
 
-pub(super) fn receive<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<(T, Incoming)> {
+pub(in crate::net) fn receive<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<(T, Incoming)> {
     let (mut all, mut has_more) = (Vec::new(), [1]);
     while has_more != [0] {
         let mut space = [MaybeUninit::uninit(); SPACE];

@@ -18,7 +18,9 @@ fn form(ports: &Ports) -> Vec<World> {
     // Start them concurrently, because each start blocks until the cluster has formed.
     std::thread::scope(|scope| {
         let start = |id| {
-            let settings = format!("reconfigEnabled=true\nstandaloneEnabled=false\n{lines}");
+            // A pause of the leader must not cause an election.
+            let steady = "ostler.electionTicks=40\nostler.avoidBadLeader=false";
+            let settings = format!("reconfigEnabled=true\nstandaloneEnabled=false\n{steady}\n{lines}");
             scope.spawn(move || World::numbered(id, &settings))
         };
         let starting = [1, 2, 3].map(start);
@@ -55,8 +57,12 @@ fn every_server_reports_the_whole_ensemble() {
         });
         assert_eq!((&list["sessions"][0]["owner"], &list["no_answer"]), (&json!(2), &json!([])), "{list:#}");
         assert!(list["sessions"][0]["peer"].as_str().unwrap().starts_with("127.0.0.1:"), "{list:#}");
-        let told = worlds[2].get(&format!("sessions/{session}"), &[SUPER]);
-        assert_eq!(told["life"]["witnesses"].as_array().unwrap().len(), 3, "{told:#}");
+        let mut told = Value::Null;
+        // The third server need not be part of the quorum that has opened the session.
+        wait_for("three witnesses of the session", || {
+            told = worlds[2].get(&format!("sessions/{session}"), &[SUPER]);
+            told["life"]["witnesses"].as_array().unwrap().len() == 3
+        });
         assert!(
             told["diagnosis"]["explanation"].as_str().unwrap().contains("is connected to server 2"),
             "{told:#}"

@@ -36,7 +36,12 @@ fn the_number_of_handshakes_has_a_limit_and_that_of_connections_is_each_ports_ow
     assert_eq!(secured.figure("tls_handshake_exceeded"), 1);
     drop(silent);
     secured.await_figure("outstanding_tls_handshake", 0);
-    let open = || Client::open(encrypted(secured.address(), &secured.anonymous()));
+    let open = || {
+        let client = Client::open(encrypted(secured.address(), &secured.anonymous()));
+        // A worker may answer while the handshake still counts as outstanding.
+        secured.await_figure("outstanding_tls_handshake", 0);
+        client
+    };
     let _two = [open(), open()];
     assert!(!matches!(tcp(secured.address()).read(&mut [0; 1]), Ok(1..)), "a third one");
     assert_eq!(secured.word("ruok"), "imok", "the plain port has two places of its own");

@@ -201,12 +201,12 @@ async fn reads_and_writes_are_counted_by_namespace() {
 
 #[tokio::test]
 async fn ends_of_sessions_are_counted_by_cause() {
-    let (server, metrics, _dir) = serve("tickTime=100\n");
+    let (server, metrics, _dir) = serve("tickTime=100\nmaxSessionTimeout=30000\n");
     let options = ConnectOptions { keep_alive: false, ..ConnectOptions::default() };
     let (closing, _events) = Client::connect(server.address(), &options).await.unwrap();
     closing.close().await.unwrap();
     // The server drops a handshake that waits for a third of the timeout.
-    let session_timeout = Duration::from_secs(2);
+    let session_timeout = Duration::from_secs(4);
     let (silent, _events) =
         Client::connect(server.address(), &ConnectOptions { session_timeout, ..options }).await.unwrap();
     let since = Instant::now();

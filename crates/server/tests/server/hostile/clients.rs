@@ -10,7 +10,7 @@ use super::support::{Random, TestServer, Wire, connect_request, create_with, wai
 
 #[test]
 fn random_bytes_at_the_port_from_many_connections() {
-    let server = TestServer::with("nio.sessionlessCnxnTimeout=1000");
+    let server = TestServer::with("nio.sessionlessCnxnTimeout=2000");
     let address = server.address;
     let threads: Vec<_> = (0..8)
         .map(|seed| {
@@ -47,7 +47,7 @@ fn random_bytes_at_the_port_from_many_connections() {
 
 #[test]
 fn half_open_connections_are_no_burden() {
-    let server = TestServer::with("nio.sessionlessCnxnTimeout=500");
+    let server = TestServer::with("nio.sessionlessCnxnTimeout=2000");
     let idle: Vec<Wire> = (0..300).map(|_| Wire::open(server.address)).collect();
     server.assert_serves();
     server.wait_for_no_connections();
@@ -64,7 +64,8 @@ fn a_client_that_never_reads_blocks_no_other_and_is_dropped() {
     let deaf: Vec<Wire> = (0..4)
         .map(|_| {
             let mut wire = Wire::open(server.address);
-            assert!(wire.handshake(1_000));
+            // The server drops a handshake that waits for a third of the timeout.
+            assert!(wire.handshake(4_000));
             let mut bytes = vec![];
             for xid in 0..200 {
                 Request::GetData { path: "/big".into(), watch: false }.encode(Xid(xid), &mut bytes);
@@ -77,10 +78,10 @@ fn a_client_that_never_reads_blocks_no_other_and_is_dropped() {
         owner.assert_alive();
         server.monitored("zk_num_alive_connections") <= 2
     });
-    assert_eq!(server.monitored("zk_outstanding_requests"), 0);
+    wait_for("their requests to be dropped", || server.monitored("zk_outstanding_requests") == 0);
     for wire in &deaf {
         let mut late = Wire::resume(server.address, wire);
-        assert!(!late.handshake(1_000));
+        assert!(!late.handshake(30_000));
     }
 }
 

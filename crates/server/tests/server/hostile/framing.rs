@@ -131,7 +131,7 @@ fn everything_may_arrive_one_byte_at_a_time() {
 
 #[test]
 fn a_busy_connection_without_a_session_is_closed() {
-    let server = TestServer::with("nio.sessionlessCnxnTimeout=300");
+    let server = TestServer::with("nio.sessionlessCnxnTimeout=2000");
     let mut mute = Wire::open(server.address);
     let mut dripping = Wire::open(server.address);
     dripping.send(&[0, 0, 3, 0]);

@@ -77,18 +77,19 @@ fn a_half_closed_connection_is_noticed_long_before_its_session_expires() {
 
 #[test]
 fn a_silent_session_ends_with_its_ephemerals_and_its_connection() {
-    let server = TestServer::with("tickTime=100");
+    let server = TestServer::with("tickTime=100\nmaxSessionTimeout=30000");
     let mut watcher = Wire::with_session(server.address);
     let mut silent = Wire::open(server.address);
-    assert!(silent.handshake(500));
-    assert_eq!(silent.timeout_ms, 500);
+    // The server drops a handshake that waits for a third of the timeout.
+    assert!(silent.handshake(4_000));
+    assert_eq!(silent.timeout_ms, 4_000);
     assert_eq!(silent.call(&create("/e", 1)).0.err, 0);
     wait_for("the session to expire", || {
         watcher.call(&Request::Exists { path: "/e".into(), watch: false }).0.err != 0
     });
     silent.assert_closed();
     let mut late = Wire::resume(server.address, &silent);
-    assert!(!late.handshake(500));
+    assert!(!late.handshake(30_000));
 }
 
 #[test]

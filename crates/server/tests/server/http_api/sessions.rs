@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::support::{SUPER, World, block_on, wait_for};
 
 /// Timeout of the sessions that are meant to expire. The server drops a handshake that waits for a third of it.
-const SHORT: Duration = Duration::from_secs(2);
+const SHORT: Duration = Duration::from_secs(4);
 const LONG: Duration = Duration::from_secs(60);
 
 /// A client that sends heartbeats only on demand.

@@ -38,12 +38,22 @@ fn a_wrong_password_is_reported_and_rate_limited() {
     };
     // Digest login accepts any user that the server has no password for.
     assert_eq!(login("new", "x").status, 200);
-    for number in 0..3 {
+    let fail = || {
         let refused = login("super", "wrong");
         assert_eq!((refused.status, &refused.json["error"]["code"]), (401, &json!("login_failed")));
+    };
+    for number in 0..2 {
+        fail();
         // Successful logins of other users do not reset the count of failed attempts.
-        assert_eq!(login(&format!("new{number}"), "x").status, if number < 2 { 200 } else { 429 });
+        assert_eq!(login(&format!("new{number}"), "x").status, 200);
     }
+    let third = std::time::Instant::now();
+    fail();
+    wait_for("the end of the first delay", || login("new2", "x").status == 200);
+    assert!(third.elapsed().as_secs() >= 1);
+    // The second delay is twice as long, which leaves time for the remaining requests.
+    fail();
+    assert_eq!(login("new3", "x").status, 429);
     let refused = login("super", "secret");
     assert_eq!((refused.status, &refused.json["error"]["code"]), (429, &json!("too_many")));
     assert!(refused.head.contains("retry-after: "), "{}", refused.head);

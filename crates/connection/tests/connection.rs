@@ -239,7 +239,8 @@ async fn removing_a_subtree_starts_at_the_leaves_and_ignores_missing_znodes() {
 
 #[tokio::test]
 async fn an_idle_connection_sends_heartbeats() {
-    let (client, _events, mut server) = pair(ConnectOptions::default(), 90).await;
+    // The client gives up on a reply that takes a third of the timeout.
+    let (client, _events, mut server) = pair(ConnectOptions::default(), 3_600).await;
     for _ in 0..3 {
         assert_eq!(server.expect(&Request::Ping).await, Xid::PING);
         server.reply_empty(Xid::PING, 1).await;

@@ -251,7 +251,9 @@ fn a_server_that_takes_nothing_has_its_frames_dropped_or_its_link_broken() {
     assert_eq!(send(Delivery::OrBreak), Sent::Full);
     assert_eq!(send(Delivery::MayDrop), Sent::NoLink, "nothing passes what could not be queued");
     one.wait_down(2);
-    let again = accept_link(&listener, 2);
+    // If the link has stalled, the listener also holds the closed connections that were meant to resume it.
+    let is_open = |stream: &TcpStream| matches!(stream.peek(&mut [0]), Ok(1));
+    let again = std::iter::repeat_with(|| accept_link(&listener, 2)).find(is_open);
     one.wait_up(2);
     assert_eq!(one.peers.links.queued(two), 0);
     drop((slow, again));

@@ -86,13 +86,19 @@ fn the_longest_frames_pass() {
 
 #[test]
 fn a_server_that_ends_is_gone_and_one_that_returns_is_linked_again() {
-    let (mut one, two) = pair();
-    let address = two.address();
+    let ports = Ports::reserve(1).unwrap();
+    let address: SocketAddr = (Ipv4Addr::LOCALHOST, ports[0]).into();
+    let everybody = Arc::new(FixedStatus(Ok(PeerStatus::Member)));
+    let mut one = Server::new(1);
+    let mut two = Server::at(address, PeerSettings::default(), myself(2), everybody.clone());
+    one.peers.set_targets(vec![two.target()]);
+    two.peers.set_targets(vec![one.target()]);
+    one.wait_up(2);
+    two.wait_up(1);
     drop(two);
     one.wait_down(2);
     one.wait_gone(2);
     assert_eq!(one.peers.send(myself(2).node_id, vec!["x".into()], Delivery::MayDrop), Sent::NoLink);
-    let everybody = Arc::new(FixedStatus(Ok(PeerStatus::Member)));
     let myself_again = Myself { incarnation: 99, ..myself(2) };
     let mut two = Server::at(address, PeerSettings::default(), myself_again, everybody);
     two.peers.set_targets(vec![one.target()]);
@@ -261,8 +267,8 @@ fn ranges_of_versions_meet_at_the_newest_common_one() {
 #[test]
 fn of_several_addresses_one_that_answers_is_enough() {
     let (mut one, two) = (Server::new(1), Server::new(2));
-    let dead = Server::new(3).address();
-    let mut target = target(2, dead);
+    let dead = super::offers::ClosedPort::new();
+    let mut target = dead.target(2);
     target.addresses.extend(two.target().addresses);
     one.peers.set_targets(vec![target]);
     one.wait_up(2);
@@ -278,17 +284,6 @@ fn a_name_is_looked_up() {
 
 #[test]
 fn the_membership_is_notified_whichever_side_dials() {
-    struct Meeting(std::sync::mpsc::Sender<ServerId>);
-    impl KnownServers for Meeting {
-        fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
-            Ok(PeerStatus::Member)
-        }
-
-        fn met(&self, hello: &Hello) {
-            // The test may be over.
-            let _ = self.0.send(hello.from.server_id);
-        }
-    }
     let (meets, met) = std::sync::mpsc::channel();
     let one = Server::asking(PeerSettings::default(), myself(1), Arc::new(Meeting(meets)));
     let (two, three) = (Server::new(2), Server::new(3));

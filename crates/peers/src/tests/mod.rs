@@ -57,6 +57,20 @@ fn with_a_secret() -> PeerSettings {
     PeerSettings { secrets, ..PeerSettings::default() }
 }
 
+/// A membership that admits every server, and reports those that it meets.
+struct Meeting(std::sync::mpsc::Sender<ServerId>);
+
+impl KnownServers for Meeting {
+    fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
+        Ok(PeerStatus::Member)
+    }
+
+    fn met(&self, hello: &Hello) {
+        // The test may be over.
+        let _ = self.0.send(hello.from.server_id);
+    }
+}
+
 /// Waits for an inbound connection.
 fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();

@@ -81,15 +81,16 @@ struct Relayed {
 impl Relayed {
     fn new(newest: u16) -> Relayed {
         let settings = || PeerSettings { versions: Versions { oldest: 1, newest }, ..with_a_secret() };
-        let [mut asking, mut answering] =
-            [1, 2].map(|id| Server::with(settings(), myself(id), PeerStatus::Member));
+        let (meets, met) = std::sync::mpsc::channel();
+        let mut asking = Server::with(settings(), myself(1), PeerStatus::Member);
+        let answering = Server::asking(settings(), myself(2), Arc::new(Meeting(meets)));
         answering.peers.answer_with(Arc::new(|question| question.to_vec()));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         asking.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
         let link = relay(&listener, answering.address(), u64::MAX);
         asking.wait_up(2);
-        assert_eq!(asking.send(&answering, b"a heartbeat"), Sent::Queued);
-        answering.wait_frames(1, 1);
+        // The link stays idle. After a late acknowledgement it would open a connection, as a request does.
+        assert_eq!(met.recv_timeout(TEST_TIMEOUT), Ok(1.into()));
         Relayed { asking, answering, listener, link }
     }
 

@@ -221,7 +221,7 @@ mod tests {
     }
 
     fn args(server: &FakeServer) -> SessionsArgs {
-        let line = "bench --sessions 70 --handshakes 7 --seconds 0.3 --session-timeout-ms 150 --server";
+        let line = "bench --sessions 70 --handshakes 7 --seconds 1.5 --session-timeout-ms 150 --server";
         Program::parse_from(line.split(' ').chain([server.address.as_str()])).sessions
     }
 

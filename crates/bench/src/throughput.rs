@@ -214,6 +214,18 @@ mod tests {
         Program::parse_from(line).throughput
     }
 
+    /// Doubles the duration until the sample is large enough. On a busy machine, a short run may get no CPU time.
+    fn measure_at_least(operations: u64, mut args: ThroughputArgs) -> Measurement {
+        loop {
+            let measurement = measure(&args).unwrap();
+            if measurement.operations >= operations {
+                return measurement;
+            }
+            args.load.seconds *= 2;
+            assert!(args.load.seconds.as_secs() < 30, "only {} operations", measurement.operations);
+        }
+    }
+
     #[test]
     fn every_operation_is_measured_and_nothing_is_left() {
         let server = FakeServer::start(Fault::Nothing);
@@ -221,7 +233,7 @@ mod tests {
             ["--threads 1 --outstanding 3", "--threads 2", "--threads 9 --create-in shared", "--rate 3000"]
         {
             let mix = "--mix get=20,set=20,exists=10,children=10,create=20,delete=15,multi=5";
-            let measurement = measure(&args(&server, &format!("{mix} {more}"))).unwrap();
+            let measurement = measure_at_least(400, args(&server, &format!("{mix} {more}")));
             let names: Vec<_> = measurement.by_operation.iter().map(|figures| figures.operation).collect();
             assert_eq!(names, Operation::ALL.map(Operation::name), "{more}");
             let sum: u64 = measurement.by_operation.iter().map(|figures| figures.operations).sum();
@@ -234,8 +246,7 @@ mod tests {
     #[test]
     fn errors_are_counted() {
         let server = FakeServer::start(Fault::RefuseSets);
-        let measurement = measure(&args(&server, "--mix set --rate 500")).unwrap();
-        assert!(measurement.operations > 0);
+        let measurement = measure_at_least(1, args(&server, "--mix set --rate 500"));
         assert_eq!((measurement.failed, measurement.first_error), (measurement.operations, Some(-102)));
         assert_eq!(measurement.outcome().broken, measurement.failed);
     }
@@ -245,8 +256,8 @@ mod tests {
         let server = FakeServer::start(Fault::RefuseSets);
         let failures = |requests: &str| {
             let profile = Some(Profile::with_requests(requests).unwrap());
-            let measurement = measure(&ThroughputArgs { profile, ..args(&server, "--rate 500") }).unwrap();
-            assert!(measurement.operations > 0 && server.znodes().is_empty());
+            let measurement = measure_at_least(1, ThroughputArgs { profile, ..args(&server, "--rate 500") });
+            assert!(server.znodes().is_empty());
             (measurement.failed / measurement.operations, measurement.first_error)
         };
         let expected = r#"[1, {"op": "get", "fails": true}], [1, {"op": "create", "fails": true}],
@@ -270,7 +281,7 @@ mod tests {
     #[test]
     fn a_slow_server_is_not_the_generators_fault() {
         let server = FakeServer::start(Fault::AnswerSlowly(Duration::from_millis(10)));
-        let closed = measure(&args(&server, "--outstanding 1")).unwrap();
+        let closed = measure_at_least(20, args(&server, "--outstanding 1"));
         assert_eq!(
             (closed.verdict.limit, closed.outcome().invalid),
             (Limit::Server, None),
@@ -279,7 +290,7 @@ mod tests {
         );
         assert!(closed.latency_us.p50 >= 10_000.0);
         // The queue grows, because latency is measured from the scheduled send time.
-        let open = measure(&args(&server, "--rate 2000")).unwrap();
+        let open = measure_at_least(200, args(&server, "--rate 2000"));
         assert_eq!(open.verdict.limit, Limit::Server, "{:?}", open.verdict);
         assert!(open.latency_us.max >= 100_000.0, "{:?}", open.latency_us);
         assert!(open.operations_per_second <= 1000.0, "{}", open.operations_per_second);

@@ -2,7 +2,7 @@
 //! It keeps no state and answers each request with a reply the size of a getData response.
 //!
 //! ```text
-//! cargo run --release -p ostler-limits --bin echo -- 127.0.0.1:2281
+//! cargo run --release --manifest-path testing/limits/Cargo.toml --bin echo -- 127.0.0.1:2281
 //! ostler bench throughput --server 127.0.0.1:2281 --mix get
 //! ```
 //!

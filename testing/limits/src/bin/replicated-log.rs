@@ -2,7 +2,7 @@
 //! framing, without clients, sessions or a tree.
 //!
 //! ```text
-//! cargo run --release -p ostler-limits --bin replicated-log -- --outstanding 1,256,4096
+//! cargo run --release --manifest-path testing/limits/Cargo.toml --bin replicated-log -- --outstanding 1,256,4096
 //! ```
 //!
 //! The leader generates the commands and keeps a fixed number in flight. Committed commands are replaced by new ones,

@@ -56,6 +56,9 @@ use connection::connections::Connections;
 use connection::heartbeats::Heartbeats;
 use connection::{BufferPool, Connection, Pause, Phase};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
+use extensions::history_budget::HistoryBudget;
+use extensions::keeper::KeeperSupport;
+use extensions::proxied::Proxies;
 pub use extensions::proxied::{Authenticator, Mac, ProxySupport};
 pub use extensions::records::snapshots::{SnapshotName, SnapshotRead};
 use limits::ceiling::Ceiling;
@@ -229,13 +232,9 @@ pub struct Frontend {
 
     /// All events up to this zxid are in the outputs of their connections.
     published: Zxid,
-    /// Whether Keeper's writes may enter the log. The feature level never falls, so this needs no lock once it is set.
-    has_keeper_writes: bool,
-    replays: extensions::proxied::replay::Replays,
-    proxy_support: Arc<ProxySupport>,
-    /// This frontend's part of the session count in `proxy_support`.
-    counted_sessions: usize,
-    keepalives: extensions::proxied::KeepaliveTimer,
+    keeper: KeeperSupport,
+    proxies: Proxies,
+    history_budget: HistoryBudget,
 
     path_sampler: PathSampler,
     untimed: stats::latency::UntimedReplies,
@@ -281,11 +280,9 @@ impl Frontend {
             lease_checks: session::leases::LeaseChecks::default(),
             long_replies: read::long_reply::LongReplies::default(),
             published: Zxid::ZERO,
-            has_keeper_writes: false,
-            replays: extensions::proxied::replay::Replays::default(),
-            proxy_support: Arc::default(),
-            counted_sessions: 0,
-            keepalives: extensions::proxied::KeepaliveTimer::default(),
+            keeper: KeeperSupport::default(),
+            proxies: Proxies::default(),
+            history_budget: HistoryBudget::default(),
             path_sampler: PathSampler::default(),
             untimed: stats::latency::UntimedReplies::default(),
             buffer_pool: BufferPool::default(),
@@ -337,8 +334,7 @@ impl Frontend {
             self.advance_long_replies(now);
         }
         self.resume_long_requests(now);
-        self.tick_replays(now);
-        self.send_keepalives(now);
+        self.tick_extensions(now);
         self.advance_disconnects(now);
         while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
         {
@@ -366,7 +362,7 @@ impl Frontend {
         }
         let (touches, detached) = if report {
             self.assess_connections(now);
-            self.proxy_support.count_sessions(&mut self.counted_sessions, self.connections.sessions());
+            self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
@@ -408,7 +404,7 @@ impl Frontend {
     pub fn next_deadline(&self) -> MonoTime {
         if !self.watches.is_swept()
             || self.has_long_reply_work()
-            || self.replays.is_paused
+            || self.history_budget.is_paused()
             || self.shares.turns.has_waiting()
         {
             return MonoTime::ZERO;
@@ -675,9 +671,7 @@ impl Frontend {
     fn flush(&mut self, id: ConnId) {
         let connection = &mut self.connections[id];
         self.flow.count_unsent(connection);
-        if let (Some(resumable), Phase::Established) = (&mut connection.resumable, &connection.phase) {
-            resumable.owes_progress = true;
-        }
+        connection.owe_progress();
         self.request_write(id);
     }
 

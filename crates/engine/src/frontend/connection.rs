@@ -20,8 +20,9 @@ use ostler_wire::keeper::Transport;
 use ostler_wire::{OpCode, in_doubt};
 
 use super::MAX_PRE_SESSION_BYTES;
-use super::extensions::proxied::Resumable;
-use super::extensions::tenants::Tenancy;
+use super::extensions::keeper::KeeperClient;
+use super::extensions::proxied::{ProxyPeer, Resumable};
+use super::extensions::tenants::{Tenancy, TenantsVersion};
 use super::limits::flow_control::ConnectionFlow;
 use super::limits::refusals::Refusals;
 use super::request::ClientRequest;
@@ -33,7 +34,7 @@ pub use ostler_recorder::ConnectionEnd;
 
 use crate::ConnToken;
 use crate::auth::address_identity;
-use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
+use crate::command::{EncodedAuth, NumberedWrite};
 
 use heartbeats::Activity;
 
@@ -317,7 +318,7 @@ pub(super) struct Connection {
     /// Set by the first request while tenants exist.
     pub(super) tenancy: Option<Box<Tenancy>>,
     /// The frontend's version of the tenants when the session was created, or 0 if that was on another connection.
-    pub(super) tenants_at_creation: u64,
+    pub(super) tenants_at_creation: TenantsVersion,
     pub(super) activity: Activity,
     /// The zxid of the latest reply to a write.
     #[cfg(debug_assertions)]
@@ -328,23 +329,11 @@ pub(super) struct Connection {
     pub(super) retains_outcomes: bool,
     /// Set if the connection gets progress notices.
     pub(super) resumable: Option<Box<Resumable>>,
-    /// Set by a proxy's status request, and cleared when that extends the handshake deadline.
-    pub(super) has_requested_status: bool,
-    /// Set by the first status request or inquiry.
-    pub(super) polls_status: bool,
-    /// Set if the connection exceeds the limit for its address.
-    pub(super) is_surplus: bool,
+    pub(super) proxy: ProxyPeer,
     /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
     /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
-    /// Whether the client is known to be a ClickHouse Keeper client.
-    pub(super) is_keeper: bool,
-    /// Whether the client had seen no zxid of this ensemble before its session was created.
-    pub(super) is_fresh_client: bool,
-    /// Set if the client is a ClickHouse server whose name may be written to the log.
-    pub(super) introduction: Option<ProgramAnnouncement>,
-    /// Number of writes so far that carried the client's name.
-    pub(super) names_sent: u8,
+    pub(super) keeper: KeeperClient,
     /// The wire encoding that the client negotiated in Keeper's handshake, if any.
     pub(super) transport: Option<Box<Transport>>,
     pub(super) decoder: Decoder,
@@ -377,21 +366,16 @@ impl Connection {
             turn: Turn::default(),
             refusals: Refusals::default(),
             tenancy: None,
-            tenants_at_creation: 0,
+            tenants_at_creation: TenantsVersion::default(),
             activity: Activity::new(now),
             #[cfg(debug_assertions)]
             last_write_zxid: Zxid::ZERO,
             is_linearizable: false,
             retains_outcomes: false,
             resumable: None,
-            has_requested_status: false,
-            polls_status: false,
-            is_surplus: false,
+            proxy: ProxyPeer::default(),
             is_read_only: false,
-            is_keeper: false,
-            is_fresh_client: false,
-            introduction: None,
-            names_sent: 0,
+            keeper: KeeperClient::default(),
             transport: None,
             decoder: Decoder::default(),
             output: Output::default(),

@@ -39,11 +39,9 @@ impl Frontend {
             lease_checks: _,
             long_replies,
             published: _,
-            has_keeper_writes: _,
-            replays,
-            proxy_support: _,
-            counted_sessions: _,
-            keepalives: _,
+            keeper: _,
+            proxies: _,
+            history_budget,
             // These two have limits of their own.
             path_sampler: _,
             buffer_pool: _,
@@ -67,7 +65,10 @@ impl Frontend {
             ("connections to be notified", notified.len()),
             ("overdue disconnects", disconnects.iter().filter(|(_, deadline)| *deadline < now).count()),
             ("long replies", long_replies.len()),
-            ("replays", count(|connection| connection.replay().is_some()) + usize::from(replays.is_paused)),
+            (
+                "replays",
+                count(|connection| connection.is_replaying()) + usize::from(history_budget.is_paused()),
+            ),
             ("connections with a streamed request", count(|connection| connection.decoder.is_streaming())),
             ("connections with unread requests", count(|connection| !connection.decoder.buffer().is_empty())),
             (

@@ -21,10 +21,9 @@ use ostler_tree::Pin;
 use ostler_types::ErrorCode;
 use ostler_watches::Modes;
 use ostler_wire::keeper::{Read, ReplyForm};
-use ostler_wire::proxy::{Notice, PROXY_XID};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
-use super::extensions::records::is_record;
+use super::extensions::records::{is_record, is_record_read};
 use super::limits::refusals::LIMIT_REACHED;
 use super::request::request_queue::Wait;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
@@ -55,13 +54,12 @@ impl Frontend {
         if self.flow.is_over_output_limit(&self.settings) && !self.has_small_reply(request, cx.view) {
             return Err(Stop::Wait(Wait::OutputBudget));
         }
-        if let Some(replay) = connection.replay()
-            && let Some(pin) = self.replay_pin(cx, request, replay)?
+        if connection.is_replaying()
+            && let Some(pin) = self.replay_pin(cx, request)?
         {
             return Ok(Some(pin));
         }
-        // The steps of a proxy's replay follow its attach, and are no reads of the client.
-        if self.needs_barrier(cx.id, request) && !(cx.xid == PROXY_XID && connection.is_proxied()) {
+        if self.needs_barrier(cx.id, request) && !connection.is_replay_step(cx.xid) {
             return Err(Stop::Wait(Wait::Barrier));
         }
         Ok(None)
@@ -105,22 +103,20 @@ impl Frontend {
             return Err(Stop::LongReply(Box::new(outline)));
         };
         // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
-        if result == Err(ErrorCode::NoNode) && is_record(query.path()) && !request.operation.is_keeper() {
+        if result == Err(ErrorCode::NoNode) && is_record_read(request.operation, query.path()) {
             return self.serve_record(cx, request);
         }
         if let Some((read, modes)) = watching.and_then(|read| Some((read, watch_modes(read, result)?))) {
             self.watch(cx.id, read.path(), modes);
         }
-        if let (Query::Read(Read::GetData { path, .. }), Ok(())) = (&query, result) {
-            self.recognise_keeper(cx.id, path, cx.state);
-        }
+        self.after_read(cx, query.as_read(), result);
         self.answer_read(cx, request, result);
         Ok(())
     }
 
     fn read_many(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
         let Ok(outline) = Outline::of_multi_read(request, &self.settings) else { return Err(UNDECODABLE) };
-        self.connections[cx.id].is_keeper |= outline.form == ReplyForm::Keeper;
+        self.connections[cx.id].keeper.observe_multi_read(outline.form);
         // All watches are set in one step, so they have the limit of any other request.
         if outline.watch_bytes > self.settings.max_frame {
             return Err(Stop::Refuse(ErrorCode::BadArguments));
@@ -272,9 +268,7 @@ impl Frontend {
                     return Err(ErrorCode::NoWatcher);
                 }
                 self.watches.remove(id, path, *kind);
-                self.connections[id]
-                    .notify_proxy(&Notice::Unwatched { modes: (*kind).into(), path: path.clone() });
-                self.count_watch(id, path);
+                self.after_watch_removed(id, path, *kind);
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
@@ -282,7 +276,7 @@ impl Frontend {
         // Clients restore their watches in batches, and a later batch may be rejected. If this reply had a zxid, the
         // retry would claim a state that the client has not seen for those watches, and their events would be lost.
         let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
-        if is_batch && (self.may_refuse_watches() || self.connections[id].replay().is_some()) {
+        if is_batch && (self.may_refuse_watches() || self.connections[id].is_replaying()) {
             ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
             return Ok(());
         }
@@ -303,12 +297,7 @@ impl Frontend {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);
-        self.count_watch(id, path);
-        let connection = &mut self.connections[id];
-        // At the start of a replay, the proxy sets the watches that it knows already.
-        if connection.is_proxied() && connection.replay().is_none_or(|replay| replay.reads.is_some()) {
-            connection.notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() });
-        }
+        self.after_watch_added(id, path, modes);
         self.watching_changed();
     }
 }

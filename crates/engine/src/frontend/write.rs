@@ -10,20 +10,18 @@ use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot};
 use ostler_wire::Request;
 
+use super::Frontend;
 use super::extensions::records::{RecordsWrite, is_record};
-use super::extensions::tenants::size_limits;
 use super::limits::flow_control::LARGE_REQUEST;
 use super::limits::growth::Cost;
-use super::limits::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
+use super::limits::refusals::RESOURCES_EXHAUSTED;
 use super::request::decoder::HEAD_BYTES;
 use super::request::request_queue::Wait;
 use super::request::write_request::{Step, WriteRequest};
 use super::request::{ClientRequest, RequestContext, Stop, require};
-use super::{Effect, Frontend};
 use crate::ConnId;
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
-use crate::replica::restore_subtree;
 
 /// The close of a session with more ephemeral znodes than this is scheduled like a write.
 const URGENT_EPHEMERALS: usize = 256;
@@ -52,8 +50,8 @@ impl Frontend {
             return Err(Stop::Refuse(ErrorCode::MarshallingError));
         };
         let (cost, action) = self.admit_write(id, request, &write, state, now)?;
-        if let Some(RecordsWrite::Kill(victim)) = action {
-            self.push_kill(victim, require(state)?);
+        if let Some(action) = action {
+            action.push_urgent(&mut self.commands, require(state)?);
         }
         let start = self.assign_sequence(id);
         match action {
@@ -81,22 +79,24 @@ impl Frontend {
     ) -> Result<(Cost, Option<RecordsWrite>), Stop> {
         let mut action = Ok(None);
         if write.any(|step| is_record(step.path())) {
-            action = self.validate_records_write(id, write, require(state)?).map(Some);
+            let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
+            action = RecordsWrite::validate(write, connection, recorder, require(state)?).map(Some);
         }
-        // The command that kills a session is urgent, and would overtake the earlier requests.
-        if matches!(action, Ok(Some(RecordsWrite::Kill(_)))) && self.connections[id].queue().has_writes() {
+        if matches!(action, Ok(Some(action)) if action.is_urgent())
+            && self.connections[id].queue().has_writes()
+        {
             return Err(Stop::Wait(Wait::EarlierReplies));
         }
         let unlimited = self.meter_write(id, request, write, state, now)?;
-        if matches!(write, WriteRequest::Keeper(..)) && !self.has_keeper_writes {
+        if !self.keeper.allows(write) {
             return Err(Stop::Refuse(ErrorCode::Unimplemented));
         }
         let action = action.map_err(Stop::Refuse)?;
         let cost = self.cost_of(id, write, state)?;
         self.check_resources(id, write, cost, state)?;
         self.check_tenant_size(id, write, state)?;
-        if action == Some(RecordsWrite::RestoreSubtree) {
-            self.check_restore_memory(write, require(state)?)?;
+        if let Some(action) = action {
+            action.check_memory(write, &*self.settings.admission, require(state)?)?;
         }
         if let Some(charges) = unlimited {
             self.count_unlimited(id, &charges, now);
@@ -146,41 +146,6 @@ impl Frontend {
             || self.settings.admission.deletes_allowed() && only_deletes()
     }
 
-    /// Checks the tenants' shares of scarce memory, and for a stock client also their size limits.
-    #[inline]
-    fn check_tenant_size(
-        &mut self,
-        id: ConnId,
-        write: &WriteRequest<'_>,
-        state: Option<&State>,
-    ) -> Result<(), Stop> {
-        let connection = &self.connections[id];
-        if self.tenants.memory.is_scarce()
-            && let Some(tenant) = self.tenants.over_memory_share(write, require(state)?)
-            && write.grows(&connection.auth, require(state)?)
-        {
-            self.effects.push(Effect::OverMemoryShare(tenant));
-            return Err(Stop::Refuse(LIMIT_REACHED));
-        }
-        let is_exceeded = self.tenants.is_near_size_limit(write)
-            && connection.is_stock()
-            && !require(state)?.settings().enforce_quota
-            && size_limits::would_exceed(write, &connection.auth, require(state)?);
-        if is_exceeded { Err(Stop::Refuse(LIMIT_REACHED)) } else { Ok(()) }
-    }
-
-    /// A subtree restore may need a lot of memory at once, on every server, and again at each restart.
-    fn check_restore_memory(&self, write: &WriteRequest<'_>, state: &State) -> Result<(), Stop> {
-        let WriteRequest::ZooKeeper(Request::SetData { data: Some(begin), .. }) = write else {
-            return Ok(());
-        };
-        // An invalid path is rejected when the command is applied.
-        let bytes = std::str::from_utf8(begin).map_or(0, |begin| restore_subtree::memory_for(state, begin));
-        let admission = &self.settings.admission;
-        let has_memory = admission.growth_allowed() && bytes <= admission.memory_left();
-        if has_memory { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
-    }
-
     /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
     #[inline]
     fn assign_sequence(&mut self, id: ConnId) -> usize {
@@ -201,7 +166,7 @@ impl Frontend {
         match write {
             WriteRequest::ZooKeeper(decoded) => {
                 let any_id = names_any_id(decoded) && self.settings.ensemble.is_any_id_known();
-                let introduction = connection.introduction(decoded);
+                let introduction = connection.keeper.introduction(decoded);
                 let numbered =
                     NumberedWrite { any_id, introduction, ..connection.numbered_write(request.xid, op) };
                 if is_rewritten {
@@ -210,7 +175,7 @@ impl Frontend {
                 self.commands.push_write(&numbered, op, rewritten.get(HEAD_BYTES..).unwrap_or(&request.body));
             }
             WriteRequest::Keeper(keeper_op, writes) => {
-                connection.is_keeper = true;
+                connection.keeper.recognise();
                 if is_rewritten {
                     writes.encode_body(&mut rewritten);
                 }

@@ -132,7 +132,7 @@ impl Connections {
             let Some(connection) = self.by_token_mut(token).filter(|c| c.phase.is_sessionless()) else {
                 continue;
             };
-            if !std::mem::take(&mut connection.has_requested_status) {
+            if !connection.proxy.take_status_request() {
                 return Some(token.id);
             }
             self.handshake_deadlines.push_back((now + timeout_ms, token));

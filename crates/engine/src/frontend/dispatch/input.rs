@@ -182,7 +182,7 @@ impl Frontend {
             }
             Phase::Established => {}
         }
-        let frame = Frame::scan(rest, self.settings.max_frame, connection.is_keeper);
+        let frame = Frame::scan(rest, self.settings.max_frame, connection.keeper.is_recognised());
         if !self.is_authenticated(id) && self.refuse_unauthenticated(id, rest, now) {
             return Err(Halt::Wait);
         }

@@ -58,7 +58,7 @@ impl Frontend {
     pub(super) fn accept(&mut self, id: ConnId, request: ClientRequest<'_>, state: &State, now: MonoTime) {
         let connection = &mut self.connections[id];
         debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
-        connection.is_keeper |= request.operation.is_keeper();
+        connection.keeper.observe_request(request.operation);
         match request.kind() {
             Kind::Ping => self.answer_ping(id, state, now),
             Kind::Auth => self.authenticate(id, &request, now),
@@ -284,7 +284,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
         // watches have missed while a setWatches is deferred, or that a replay has yet to send.
-        let is_behind = connection.awaits_watches() || connection.replay().is_some();
+        let is_behind = connection.awaits_watches() || connection.is_replaying();
         let zxid = if is_behind { Zxid::ZERO } else { state.last_zxid() };
         ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
         self.answered(id, OpCode::Ping, Xid::PING, zxid, now, now);

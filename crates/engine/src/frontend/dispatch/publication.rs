@@ -9,7 +9,6 @@ use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 use crate::command::CommandBuffer;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
-use crate::frontend::extensions::keeper::znodes::has_writes;
 use crate::frontend::limits::refusals::{ErrorCodes, LIMIT_REACHED};
 use crate::frontend::read::set_watches::CATCH_UP_ZXID;
 use crate::frontend::request::ClientRequest;
@@ -28,8 +27,7 @@ impl Frontend {
             self.handle_publications(state, now);
         }
         self.published = state.last_zxid();
-        self.has_keeper_writes = has_writes(state);
-        self.tenants.refresh(state, &*self.settings.admission, now);
+        self.refresh_extensions(state, now);
     }
 
     fn handle_publications(&mut self, state: &State, now: MonoTime) {

@@ -5,15 +5,16 @@
 //! that makes the change.
 
 mod inquiry;
-pub(in crate::frontend) mod replay;
+mod replay;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ostler_recorder::{ENDS, end_index};
+use ostler_recorder::{ClientKind, ENDS, end_index};
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{SessionId, Zxid};
+use ostler_types::{SessionId, WatcherKind, Zxid};
+use ostler_watches::Modes;
 use ostler_wire::proxy::{
     Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits,
     WatchModes, Welcome,
@@ -38,7 +39,7 @@ pub type Authenticator = Box<dyn Fn(&[u8]) -> Vec<Mac> + Send + Sync>;
 /// The data that the frontends of one server share for proxies.
 #[derive(Default)]
 pub struct ProxySupport {
-    pub(in crate::frontend) ensemble: u64,
+    ensemble: u64,
     authenticator: Option<Authenticator>,
     /// Number of connected sessions.
     sessions: AtomicUsize,
@@ -53,12 +54,6 @@ impl ProxySupport {
 
     pub fn ensemble(&self) -> u64 {
         self.ensemble
-    }
-
-    /// Replaces a frontend's part of the session count.
-    pub(in crate::frontend) fn count_sessions(&self, counted: &mut usize, sessions: usize) {
-        self.sessions
-            .fetch_add(sessions.wrapping_sub(std::mem::replace(counted, sessions)), Ordering::Relaxed);
     }
 
     fn macs(&self, session: SessionId, user: &[u8]) -> Vec<Mac> {
@@ -79,27 +74,95 @@ impl ProxySupport {
     }
 }
 
-/// The time of a frontend's next keepalives.
+/// A frontend's state for proxies and replays.
+#[derive(Default)]
+pub(in crate::frontend) struct Proxies {
+    support: Arc<ProxySupport>,
+    /// This frontend's part of the session count in `support`.
+    counted_sessions: usize,
+    /// Set if a connection may receive progress notices.
+    has_connections: bool,
+    keepalives_due: MonoTime,
+    /// The time and [`State::history_appended`] at the last notice to idle connections.
+    last_notice: (MonoTime, u64),
+}
+
+impl Proxies {
+    /// Replaces this frontend's part of the session count.
+    pub(in crate::frontend) fn count_sessions(&mut self, sessions: usize) {
+        let counted = std::mem::replace(&mut self.counted_sessions, sessions);
+        self.support.sessions.fetch_add(sessions.wrapping_sub(counted), Ordering::Relaxed);
+    }
+}
+
+/// The state of a connection that a proxy may use before it has a session.
 #[derive(Debug, Default)]
-pub(in crate::frontend) struct KeepaliveTimer {
-    due: MonoTime,
+pub(in crate::frontend) struct ProxyPeer {
+    /// Set by a status request, and cleared when that extends the handshake deadline.
+    has_requested_status: bool,
+    polls_status: bool,
+    is_surplus: bool,
+}
+
+impl ProxyPeer {
+    /// Whether the peer has sent a status request or an inquiry.
+    pub(in crate::frontend) fn polls_status(&self) -> bool {
+        self.polls_status
+    }
+
+    /// Whether the connection exceeds the limit for its address.
+    pub(in crate::frontend) fn is_surplus(&self) -> bool {
+        self.is_surplus
+    }
+
+    /// Returns whether the peer has requested the status since the last call.
+    pub(in crate::frontend) fn take_status_request(&mut self) -> bool {
+        std::mem::take(&mut self.has_requested_status)
+    }
 }
 
 /// The state of a connection that receives progress notices.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct Resumable {
     /// Set for a proxy. A client that has only requested a replay gets no other notices.
-    pub(in crate::frontend) is_proxied: bool,
+    is_proxied: bool,
     /// The reason why the proxy has moved the session to this connection.
-    pub(in crate::frontend) moved: Option<MoveReason>,
+    moved: Option<MoveReason>,
     /// Set if frames were added since the last progress notice.
-    pub(in crate::frontend) owes_progress: bool,
-    pub(super) replay: Option<Replay>,
+    owes_progress: bool,
+    replay: Option<Replay>,
 }
 
 impl Connection {
     pub(in crate::frontend) fn is_proxied(&self) -> bool {
         self.resumable.as_ref().is_some_and(|resumable| resumable.is_proxied)
+    }
+
+    /// Returns `None` unless the connection is a proxy's.
+    pub(in crate::frontend) fn proxied_kind(&self) -> Option<ClientKind> {
+        let resumable = self.resumable.as_ref().filter(|resumable| resumable.is_proxied)?;
+        Some(ClientKind::Proxied(resumable.moved))
+    }
+
+    /// Records that frames were added to the output, which a progress notice must follow.
+    #[inline]
+    pub(in crate::frontend) fn owe_progress(&mut self) {
+        if let (Some(resumable), Phase::Established) = (&mut self.resumable, &self.phase) {
+            resumable.owes_progress = true;
+        }
+    }
+
+    /// Tells a proxy that a watch is set.
+    #[inline]
+    pub(in crate::frontend) fn report_watched(&mut self, path: &str, modes: Modes) {
+        // At the start of a replay, the proxy sets the watches that it knows already.
+        if self.is_proxied() && self.replay().is_none_or(|replay| replay.reads.is_some()) {
+            self.notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() });
+        }
+    }
+
+    pub(super) fn report_unwatched(&mut self, path: &str, kind: WatcherKind) {
+        self.notify_proxy(&Notice::Unwatched { modes: kind.into(), path: path.into() });
     }
 
     /// Whether a proxy waits for replies that are not in the output yet, or whose requests have not been read.
@@ -114,13 +177,13 @@ impl Connection {
     /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
     pub(in crate::frontend) fn end_unless_polling(&self, end: ConnectionEnd) -> ConnectionEnd {
         use ConnectionEnd::{NoSession, PeerClosed, SocketError, StatusAnswered};
-        let is_polling = self.polls_status && self.phase.is_sessionless();
+        let is_polling = self.proxy.polls_status && self.phase.is_sessionless();
         if is_polling && matches!(end, PeerClosed | SocketError | NoSession) { StatusAnswered } else { end }
     }
 
     /// Appends a notice if the connection is a proxy's.
     #[inline]
-    pub(in crate::frontend) fn notify_proxy(&mut self, notice: &Notice<'_>) {
+    fn notify_proxy(&mut self, notice: &Notice<'_>) {
         if self.is_proxied() && self.end.is_none() {
             notice.encode(self.output.bytes());
         }
@@ -135,7 +198,7 @@ impl Connection {
             && std::mem::take(&mut resumable.owes_progress)
         {
             let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
-            let (is_keeper, is_linearizable) = (self.is_keeper, self.is_linearizable);
+            let (is_keeper, is_linearizable) = (self.keeper.is_recognised(), self.is_linearizable);
             let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
             Notice::Progress { zxid, traits }.encode(self.output.bytes());
         }
@@ -160,8 +223,9 @@ impl Connection {
 impl Frontend {
     /// Replaces the default, with which the ensemble has no identity and no tickets are issued.
     #[must_use]
-    pub fn with_proxy_support(self, proxy_support: Arc<ProxySupport>) -> Frontend {
-        Frontend { proxy_support, ..self }
+    pub fn with_proxy_support(mut self, proxy_support: Arc<ProxySupport>) -> Frontend {
+        self.proxies.support = proxy_support;
+        self
     }
 
     /// Applies a proxy's extension of the ConnectRequest for `session`. Fails if this server cannot continue that session.
@@ -171,13 +235,13 @@ impl Frontend {
         hello: Hello<'_>,
         session: SessionId,
     ) -> Result<(), ConnectionEnd> {
-        if ![0, self.proxy_support.ensemble].contains(&hello.ensemble) {
+        if ![0, self.proxies.support.ensemble].contains(&hello.ensemble) {
             return Err(ConnectionEnd::BadHandshake);
         }
         // After a restart, sessions may take all connections before the proxy polls.
         self.settings.admission.note_proxy(self.connections[id].peer.ip());
         if !hello.ticket.is_empty() {
-            let user = self.proxy_support.verify_ticket(session, hello.ticket);
+            let user = self.proxies.support.verify_ticket(session, hello.ticket);
             let identities = user.and_then(|user| self.login_identities(user));
             if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
                 return Err(ConnectionEnd::AuthFailed);
@@ -185,12 +249,14 @@ impl Frontend {
             self.connections[id].login = Login::Restored;
         }
         let connection = &mut self.connections[id];
-        connection.is_keeper |= hello.traits.is_keeper;
+        if hello.traits.is_keeper {
+            connection.keeper.recognise();
+        }
         connection.is_linearizable |= hello.traits.is_linearizable;
         connection.retains_outcomes = hello.traits.queries_outcomes;
         connection.resumable =
             Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, ..Resumable::default() }));
-        self.replays.has_connections = true;
+        self.proxies.has_connections = true;
         Ok(())
     }
 
@@ -199,7 +265,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if connection.is_proxied() {
             let welcome = Welcome {
-                ensemble: self.proxy_support.ensemble,
+                ensemble: self.proxies.support.ensemble,
                 server: self.settings.server,
                 generation: connection.generation,
                 max_frame: u32::try_from(self.settings.max_frame).unwrap_or(u32::MAX),
@@ -212,7 +278,7 @@ impl Frontend {
 
     /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.
     pub fn restrict_to_moves(&mut self, id: ConnId) {
-        self.connections[id].is_surplus = true;
+        self.connections[id].proxy.is_surplus = true;
     }
 
     pub(in crate::frontend) fn refuse_surplus(&mut self, id: ConnId) {
@@ -220,11 +286,11 @@ impl Frontend {
         self.close(id, ConnectionEnd::Throttled);
     }
 
-    pub(in crate::frontend) fn send_keepalives(&mut self, now: MonoTime) {
-        if !self.replays.has_connections || now < self.keepalives.due {
+    pub(super) fn send_keepalives(&mut self, now: MonoTime) {
+        if !self.proxies.has_connections || now < self.proxies.keepalives_due {
             return;
         }
-        self.keepalives.due = now + KEEPALIVE_INTERVAL;
+        self.proxies.keepalives_due = now + KEEPALIVE_INTERVAL;
         let waiting = self.connections.iter().filter(|connection| connection.needs_keepalive());
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
             self.flush(id);
@@ -248,7 +314,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if connection.is_proxied()
             && let Some(ticket) = user
-                .map_or(Some(Vec::new()), |user| self.proxy_support.issue_ticket(connection.session, user))
+                .map_or(Some(Vec::new()), |user| self.proxies.support.issue_ticket(connection.session, user))
         {
             connection.notify_proxy(&Notice::LoggedIn { ticket: &ticket });
         }
@@ -263,15 +329,16 @@ impl Frontend {
             MemberAddress { server: membership.id_of(slot), host: host.to_owned(), port }
         });
         let status = Status {
-            ensemble: self.proxy_support.ensemble,
+            ensemble: self.proxies.support.ensemble,
             server: self.settings.server,
             is_serving: self.settings.lease.holds_for_all(now),
             has_history: state.history_limits().bytes > 0,
-            sessions: u32::try_from(self.proxy_support.sessions.load(Ordering::Relaxed)).unwrap_or(u32::MAX),
+            sessions: u32::try_from(self.proxies.support.sessions.load(Ordering::Relaxed))
+                .unwrap_or(u32::MAX),
             members: members.collect(),
         };
         let connection = &mut self.connections[id];
-        (connection.has_requested_status, connection.polls_status) = (true, true);
+        (connection.proxy.has_requested_status, connection.proxy.polls_status) = (true, true);
         self.settings.recorder.polled(connection.peer, now);
         let own = membership.slot_of(self.settings.server).and_then(|slot| membership.members.get(&slot));
         let voters = membership.members.values().filter(|member| member.spec.votes()).count();

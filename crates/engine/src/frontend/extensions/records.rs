@@ -4,7 +4,7 @@
 
 pub(in crate::frontend) mod snapshots;
 
-use ostler_recorder::{ChangeQueryError, Part, SearchDepth, Viewer, parse_session};
+use ostler_recorder::{ChangeQueryError, Part, Recorder, SearchDepth, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
@@ -12,12 +12,16 @@ use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
 use crate::ConnId;
+use crate::command::CommandBuffer;
 use crate::disconnect::Disconnect;
-use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
+use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;
+use crate::frontend::request::operation::Operation;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::write_request::WriteRequest;
 use crate::frontend::request::{ClientRequest, RequestContext, Stop};
+use crate::frontend::{Admission, Frontend};
+use crate::replica::restore_subtree;
 
 use snapshots::SnapshotRead;
 
@@ -34,7 +38,7 @@ const EMPTY_MULTI: [u8; 9] = [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]
 
 /// A virtual znode in the subtree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::frontend) enum VirtualZnode {
+enum VirtualZnode {
     Root,
     Sessions,
     Session(SessionId),
@@ -97,6 +101,12 @@ pub(in crate::frontend) fn is_record(path: &str) -> bool {
     path.as_bytes().get(ROOT.len() - 1) == ROOT.as_bytes().last() && virtual_znode(path).is_some()
 }
 
+/// Whether a read of `path`, which is not in the tree, is served from the subtree. Keeper's requests do not see it.
+#[inline]
+pub(in crate::frontend) fn is_record_read(operation: Operation, path: &str) -> bool {
+    is_record(path) && !operation.is_keeper()
+}
+
 /// Returns the virtual znode that a request reads, if any, and whether the request needs something unsupported: a watch
 /// or a count.
 fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)> {
@@ -112,9 +122,12 @@ fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)> {
     if is_record(path) { virtual_znode(path).map(|virtual_znode| (virtual_znode, wants_more)) } else { None }
 }
 
-/// The action that a write to the subtree requests.
+/// A valid write to the subtree.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::frontend) struct RecordsWrite(Action);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::frontend) enum RecordsWrite {
+enum Action {
     /// Kill this session.
     Kill(SessionId),
     Disconnect(Disconnect),
@@ -127,6 +140,87 @@ fn can_restore_subtree(state: &State) -> bool {
     state.settings().feature_level >= Settings::RESTORE_SUBTREE
 }
 
+impl RecordsWrite {
+    /// Validates a write with a path in the subtree.
+    #[cold]
+    pub(in crate::frontend) fn validate(
+        write: &WriteRequest<'_>,
+        connection: &Connection,
+        recorder: &Recorder,
+        state: &State,
+    ) -> Result<RecordsWrite, ErrorCode> {
+        if !connection.is_super() {
+            return Err(ErrorCode::NoAuth);
+        }
+        let path = match write {
+            WriteRequest::ZooKeeper(Request::Delete { path, .. }) => path,
+            WriteRequest::ZooKeeper(Request::SetData { path, data: Some(_), .. })
+                if path == put_back::PATH && can_restore_subtree(state) =>
+            {
+                return Ok(RecordsWrite(Action::RestoreSubtree));
+            }
+            _ => return Err(ErrorCode::Unimplemented),
+        };
+        match virtual_znode(path) {
+            Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
+                Ok(RecordsWrite(Action::Kill(session)))
+            }
+            Some(VirtualZnode::Connection(it)) if it.session == connection.session => {
+                Err(ErrorCode::BadArguments)
+            }
+            Some(VirtualZnode::Connection(it))
+                if recorder.connected_client(it.session, state) == Some(it.client) =>
+            {
+                Ok(RecordsWrite(Action::Disconnect(it)))
+            }
+            Some(VirtualZnode::Session(_) | VirtualZnode::Connection(_) | VirtualZnode::Missing) => {
+                Err(ErrorCode::NoNode)
+            }
+            _ => Err(ErrorCode::Unimplemented),
+        }
+    }
+
+    /// Whether the write has an urgent command, which would overtake the earlier requests of its connection.
+    #[inline]
+    pub(in crate::frontend) fn is_urgent(self) -> bool {
+        matches!(self.0, Action::Kill(_))
+    }
+
+    /// A subtree restore may need a lot of memory at once, on every server, and again at each restart.
+    #[cold]
+    pub(in crate::frontend) fn check_memory(
+        self,
+        write: &WriteRequest<'_>,
+        admission: &dyn Admission,
+        state: &State,
+    ) -> Result<(), Stop> {
+        let (Action::RestoreSubtree, WriteRequest::ZooKeeper(Request::SetData { data: Some(begin), .. })) =
+            (self.0, write)
+        else {
+            return Ok(());
+        };
+        // An invalid path is rejected when the command is applied.
+        let bytes = std::str::from_utf8(begin).map_or(0, |begin| restore_subtree::memory_for(state, begin));
+        let has_memory = admission.growth_allowed() && bytes <= admission.memory_left();
+        if has_memory { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
+    }
+
+    /// Appends the urgent command, if there is one: the end of a killed session. A no-op write of the operator's own session must
+    /// follow. When that write is answered, the victim has ended.
+    #[cold]
+    pub(in crate::frontend) fn push_urgent(self, commands: &mut CommandBuffer, state: &State) {
+        let Action::Kill(victim) = self.0 else { return };
+        commands.push_command(&Command::EndSession {
+            session: victim,
+            condition: EndCondition::Always,
+            cause: EndCause::Killed,
+            // A killed session needs no evidence of inactivity.
+            last_heard_ms: state.time_ms(),
+            owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
+        });
+    }
+}
+
 impl Connection {
     pub(super) fn is_super(&self) -> bool {
         self.auth.iter().any(|id| id.scheme == "super")
@@ -136,7 +230,7 @@ impl Connection {
 impl Frontend {
     /// Whether a connection may read the records. Neither skipACL nor the ACL of a real znode applies, because any
     /// client may create znodes below /zookeeper.
-    pub(super) fn may_read_records(&self, id: ConnId) -> bool {
+    fn may_read_records(&self, id: ConnId) -> bool {
         self.settings.auth.is_admin(&self.connections[id].auth)
     }
 
@@ -153,7 +247,7 @@ impl Frontend {
         let is_get = matches!(decoded, Request::GetData { watch: false, .. });
         match target.0 {
             VirtualZnode::Replay(step) if is_get => return self.serve_replay(*cx, step),
-            VirtualZnode::Changes if is_get && self.replays.must_pause() => {
+            VirtualZnode::Changes if is_get && self.history_budget.must_pause() => {
                 return Err(Stop::Wait(Wait::Command));
             }
             // Snapshots contain all data, regardless of ACLs.
@@ -266,7 +360,7 @@ impl Frontend {
         let viewer = Viewer { identities: &connection.auth, is_admin };
         let data = match self.settings.recorder.change_page_and_work(cx.state, zxid, &query, viewer) {
             Ok((page, work)) => {
-                self.replays.replayed += work;
+                self.history_budget.spend(work);
                 page.encode()
             }
             Err(ChangeQueryError::Disabled) => return Err(ErrorCode::Unimplemented),
@@ -301,59 +395,6 @@ impl Frontend {
         Ok(())
     }
 
-    /// Validates a write to the subtree, and returns its action.
-    #[cold]
-    pub(in crate::frontend) fn validate_records_write(
-        &self,
-        id: ConnId,
-        write: &WriteRequest<'_>,
-        state: &State,
-    ) -> Result<RecordsWrite, ErrorCode> {
-        let connection = &self.connections[id];
-        if !connection.is_super() {
-            return Err(ErrorCode::NoAuth);
-        }
-        let path = match write {
-            WriteRequest::ZooKeeper(Request::Delete { path, .. }) => path,
-            WriteRequest::ZooKeeper(Request::SetData { path, data: Some(_), .. })
-                if path == put_back::PATH && can_restore_subtree(state) =>
-            {
-                return Ok(RecordsWrite::RestoreSubtree);
-            }
-            _ => return Err(ErrorCode::Unimplemented),
-        };
-        match virtual_znode(path) {
-            Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
-                Ok(RecordsWrite::Kill(session))
-            }
-            Some(VirtualZnode::Connection(it)) if it.session == connection.session => {
-                Err(ErrorCode::BadArguments)
-            }
-            Some(VirtualZnode::Connection(it))
-                if self.settings.recorder.connected_client(it.session, state) == Some(it.client) =>
-            {
-                Ok(RecordsWrite::Disconnect(it))
-            }
-            Some(VirtualZnode::Session(_) | VirtualZnode::Connection(_) | VirtualZnode::Missing) => {
-                Err(ErrorCode::NoNode)
-            }
-            _ => Err(ErrorCode::Unimplemented),
-        }
-    }
-
-    /// Submits the end of `victim`. A no-op write of the operator's own session must follow. When that write is
-    /// answered, the victim has ended.
-    pub(in crate::frontend) fn push_kill(&mut self, victim: SessionId, state: &State) {
-        self.commands.push_command(&Command::EndSession {
-            session: victim,
-            condition: EndCondition::Always,
-            cause: EndCause::Killed,
-            // A killed session needs no evidence of inactivity.
-            last_heard_ms: state.time_ms(),
-            owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
-        });
-    }
-
     /// Appends the command for a write to the subtree. A delete is answered by a no-op write.
     pub(in crate::frontend) fn push_records_write(
         &mut self,
@@ -362,10 +403,10 @@ impl Frontend {
         action: RecordsWrite,
     ) {
         let write = self.connections[id].numbered_write(request.xid, request.operation.nearest());
-        match action {
-            RecordsWrite::RestoreSubtree => return self.commands.push_restore_subtree(&write, &request.body),
-            RecordsWrite::Disconnect(disconnect) => self.commands.disconnects.push(disconnect),
-            RecordsWrite::Kill(_) => {}
+        match action.0 {
+            Action::RestoreSubtree => return self.commands.push_restore_subtree(&write, &request.body),
+            Action::Disconnect(disconnect) => self.commands.disconnects.push(disconnect),
+            Action::Kill(_) => {}
         }
         self.commands.push_write(&write, OpCode::Multi, &EMPTY_MULTI);
         self.audit_kill(id, request);

@@ -2,7 +2,7 @@
 //! [`write_rate`].
 
 mod rights;
-pub(in crate::frontend) mod size_limits;
+mod size_limits;
 pub(in crate::frontend) mod write_rate;
 
 use std::collections::BTreeMap;
@@ -13,15 +13,17 @@ use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Perms, WatcherKind};
 use ostler_wire::frame::LENGTH_BYTES;
-use ostler_wire::{OpCode, first_path};
+use ostler_wire::{Limits, OpCode, first_path};
 
 use crate::ConnId;
-use crate::frontend::connection::Connection;
+use crate::frontend::connection::{Connecting, Connection};
 use crate::frontend::limits::flow_control::LARGE_REQUEST;
+use crate::frontend::limits::refusals::LIMIT_REACHED;
 use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::write_request::WriteRequest;
-use crate::frontend::{Admission, Frontend};
+use crate::frontend::request::{Stop, require};
+use crate::frontend::{Admission, Effect, Frontend};
 use crate::turnstile::Reader;
 
 use rights::Rights;
@@ -37,13 +39,17 @@ pub(in crate::frontend) type Charges = BTreeMap<Arc<str>, (Arc<Tenant>, u64)>;
 #[derive(Default)]
 pub(in crate::frontend) struct TenantView {
     tenants: Arc<Tenants>,
-    pub(in crate::frontend) version: u64,
+    version: u64,
     next_refresh: MonoTime,
     /// The version since which each tenant has had a limit on sessions.
     limited_since: BTreeMap<Arc<str>, u64>,
-    pub(in crate::frontend) memory: MemoryShares,
+    memory: MemoryShares,
     near_limits: NearLimits,
 }
+
+/// A version of a frontend's copy of the tenants.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct TenantsVersion(u64);
 
 /// A connection's relation to the tenants.
 #[derive(Debug, Default)]
@@ -78,7 +84,7 @@ impl Tenancy {
         }
     }
 
-    pub(super) fn membership(&mut self, name: &Arc<str>, meters: &Meters) -> &mut Membership {
+    fn membership(&mut self, name: &Arc<str>, meters: &Meters) -> &mut Membership {
         self.memberships.entry(name.clone()).or_insert_with(|| meters.open(name))
     }
 
@@ -129,11 +135,11 @@ impl Connection {
         }
     }
 
-    pub(in crate::frontend) fn backlog(&self) -> Option<Backlog> {
+    fn backlog(&self) -> Option<Backlog> {
         self.tenancy.as_ref()?.backlog
     }
 
-    pub(super) fn set_backlog(&mut self, backlog: Backlog, end: MonoTime) {
+    fn set_backlog(&mut self, backlog: Backlog, end: MonoTime) {
         self.tenancy.get_or_insert_default().backlog.insert(backlog).extend_to(end);
     }
 
@@ -155,12 +161,12 @@ impl TenantView {
 
     /// Whether a write stores something in a tenant that is near a size limit.
     #[inline]
-    pub(in crate::frontend) fn is_near_size_limit(&self, write: &WriteRequest<'_>) -> bool {
+    fn is_near_size_limit(&self, write: &WriteRequest<'_>) -> bool {
         self.near_limits.concerns(write, &self.tenants)
     }
 
     #[inline]
-    pub(in crate::frontend) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) {
+    pub(super) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) {
         if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
             self.replace(state.tenants().clone(), now);
         }
@@ -184,16 +190,104 @@ impl TenantView {
     }
 
     /// Returns a tenant above its share of scarce memory in which a write stores data.
-    pub(in crate::frontend) fn over_memory_share(
-        &self,
-        write: &WriteRequest<'_>,
-        state: &State,
-    ) -> Option<Arc<str>> {
+    fn over_memory_share(&self, write: &WriteRequest<'_>, state: &State) -> Option<Arc<str>> {
         let mut checked = None;
         write.find_stored(|path| {
             let tenant = self.tenants.of_path(path).filter(|it| checked.replace(&it.name) != Some(&it.name));
             tenant.filter(|it| self.memory.is_exceeded_by(it, state)).map(|tenant| tenant.name.clone())
         })
+    }
+
+    /// Returns the version that a connection keeps once its session is established.
+    pub(in crate::frontend) fn version_at_creation(&self, connecting: &Connecting) -> TenantsVersion {
+        TenantsVersion(if connecting.attach { 0 } else { self.version })
+    }
+
+    /// Returns the first tenant of a request, and whether the session has yet to join any of its tenants.
+    #[inline]
+    fn classify(
+        &self,
+        connection: &Connection,
+        operation: Operation,
+        body: &[u8],
+        limits: Limits,
+    ) -> (Option<Arc<Tenant>>, bool) {
+        let Some(tenancy) = &connection.tenancy else { return (None, false) };
+        let TenantView { tenants, limited_since, .. } = self;
+        let mut tenant =
+            tenancy.tenant_of(&String::from_utf8_lossy(first_path(operation.code(), body)), tenants);
+        let mut lacks_place = tenant.is_some_and(|tenant| !tenancy.has_place(tenant));
+        if operation.is(OpCode::Multi)
+            && (!limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
+            && let Ok(write) = WriteRequest::decode(operation, body, limits)
+        {
+            write.for_each(|step| {
+                if let Some(other) = tenancy.tenant_of(step.path(), tenants) {
+                    lacks_place |= !tenancy.has_place(other);
+                    tenant = tenant.or(Some(other));
+                }
+            });
+        }
+        (tenant.cloned(), lacks_place)
+    }
+
+    /// Returns the tenants of a request, or none if the client lacks the permission for it.
+    fn permitted_charges(
+        &self,
+        connection: &Connection,
+        operation: Operation,
+        body: &[u8],
+        limits: Limits,
+        state: &State,
+    ) -> Charges {
+        let rights = Rights { state, auth: &connection.auth };
+        let charges = if operation.kind() == Kind::Write {
+            let write = WriteRequest::decode(operation, body, limits).ok();
+            write.map(|write| self.permitted_write_charges(connection, &write, state))
+        } else {
+            let path = String::from_utf8_lossy(first_path(operation.code(), body));
+            let wanted = if operation.is(OpCode::GetAcl) { Perms::READ | Perms::ADMIN } else { Perms::READ };
+            connection.tenancy.as_ref().filter(|_| rights.permits(&path, wanted)).map(|tenancy| {
+                let mut charges = Charges::new();
+                tenancy.charge(&mut charges, &path, &self.tenants);
+                charges
+            })
+        };
+        charges.unwrap_or_default()
+    }
+
+    /// Like [`charges`](Self::charges), for the operations that the client is permitted.
+    fn permitted_write_charges(
+        &self,
+        connection: &Connection,
+        write: &WriteRequest<'_>,
+        state: &State,
+    ) -> Charges {
+        let (Connection { tenancy, auth, .. }, mut charges) = (connection, Charges::new());
+        if let Some(tenancy) = tenancy {
+            for path in (Rights { state, auth }).permitted_paths(write) {
+                tenancy.charge(&mut charges, path, &self.tenants);
+            }
+        }
+        charges
+    }
+
+    /// Returns the tenants of a write.
+    #[inline]
+    fn charges(&self, connection: &Connection, write: &WriteRequest<'_>) -> Charges {
+        let mut charges = Charges::new();
+        if let Some(tenancy) = &connection.tenancy {
+            write.for_each_path(|path| tenancy.charge(&mut charges, path, &self.tenants));
+        }
+        charges
+    }
+
+    fn join(&self, connection: &mut Connection, tenant: &Tenant, meters: &Meters, now: MonoTime) -> bool {
+        let (is_super, created) = (connection.is_super(), connection.tenants_at_creation.0);
+        // A session that may already own znodes there keeps its access.
+        let is_older = || self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
+        let limit = || tenant.max_sessions.filter(|_| !is_super && !is_older());
+        connection.tenancy.get_or_insert_default().membership(&tenant.name, meters).admit(limit, now)
     }
 }
 
@@ -213,11 +307,12 @@ impl Frontend {
         let path = first_path(operation.code(), body);
         let is_single_read = operation.kind() == Kind::Read && !operation.is_multi_read();
         let is_exempt = is_single_read && (path.is_empty() || is_system_path(path));
-        let (mut tenant, lacks_place) = self.classify(id, operation, body);
+        let (connection, limits) = (&self.connections[id], self.settings.limits);
+        let (mut tenant, lacks_place) = self.tenants.classify(connection, operation, body, limits);
         let mut charges = Charges::new();
         if lacks_place && !is_exempt {
             let Some(state) = state else { return Clearance::Wait };
-            charges = self.permitted_charges(id, operation, body, state);
+            charges = self.tenants.permitted_charges(connection, operation, body, limits, state);
             tenant = tenant.filter(|_| !charges.is_empty());
         }
         let connection = &mut self.connections[id];
@@ -256,80 +351,32 @@ impl Frontend {
         has_lock
     }
 
-    /// Returns the first tenant of a request, and whether the session has yet to join any of its tenants.
-    fn classify(&self, id: ConnId, operation: Operation, body: &[u8]) -> (Option<Arc<Tenant>>, bool) {
-        let Some(tenancy) = &self.connections[id].tenancy else { return (None, false) };
-        let TenantView { tenants, limited_since, .. } = &self.tenants;
-        let mut tenant =
-            tenancy.tenant_of(&String::from_utf8_lossy(first_path(operation.code(), body)), tenants);
-        let mut lacks_place = tenant.is_some_and(|tenant| !tenancy.has_place(tenant));
-        if operation.is(OpCode::Multi)
-            && (!limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
-            && let Ok(write) = WriteRequest::decode(operation, body, self.settings.limits)
-        {
-            write.for_each(|step| {
-                if let Some(other) = tenancy.tenant_of(step.path(), tenants) {
-                    lacks_place |= !tenancy.has_place(other);
-                    tenant = tenant.or(Some(other));
-                }
-            });
-        }
-        (tenant.cloned(), lacks_place)
-    }
-
-    /// Returns the tenants of a request, or none if the client lacks the permission for it.
-    fn permitted_charges(&self, id: ConnId, operation: Operation, body: &[u8], state: &State) -> Charges {
-        let (connection, limits) = (&self.connections[id], self.settings.limits);
-        let rights = Rights { state, auth: &connection.auth };
-        let charges = if operation.kind() == Kind::Write {
-            let write = WriteRequest::decode(operation, body, limits).ok();
-            write.map(|write| self.permitted_write_charges(id, &write, state))
-        } else {
-            let path = String::from_utf8_lossy(first_path(operation.code(), body));
-            let wanted = if operation.is(OpCode::GetAcl) { Perms::READ | Perms::ADMIN } else { Perms::READ };
-            connection.tenancy.as_ref().filter(|_| rights.permits(&path, wanted)).map(|tenancy| {
-                let mut charges = Charges::new();
-                tenancy.charge(&mut charges, &path, &self.tenants.tenants);
-                charges
-            })
-        };
-        charges.unwrap_or_default()
-    }
-
-    /// Like [`charges`](Self::charges), for the operations that the client is permitted.
-    pub(super) fn permitted_write_charges(
-        &self,
-        id: ConnId,
-        write: &WriteRequest<'_>,
-        state: &State,
-    ) -> Charges {
-        let (Connection { tenancy, auth, .. }, mut charges) = (&self.connections[id], Charges::new());
-        if let Some(tenancy) = tenancy {
-            for path in (Rights { state, auth }).permitted_paths(write) {
-                tenancy.charge(&mut charges, path, &self.tenants.tenants);
-            }
-        }
-        charges
-    }
-
-    /// Returns the tenants of a write.
-    pub(super) fn charges(&self, id: ConnId, write: &WriteRequest<'_>) -> Charges {
-        let mut charges = Charges::new();
-        if let Some(tenancy) = &self.connections[id].tenancy {
-            write.for_each_path(|path| tenancy.charge(&mut charges, path, &self.tenants.tenants));
-        }
-        charges
-    }
-
     /// Counts a session for a tenant. Returns `false` if the tenant has too many.
     pub(in crate::frontend) fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
-        let connection = &mut self.connections[id];
-        let (is_super, created) = (connection.is_super(), connection.tenants_at_creation);
-        // A session that may already own znodes there keeps its access.
-        let is_older = || self.tenants.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
-        let limit = || tenant.max_sessions.filter(|_| !is_super && !is_older());
-        let meters = &self.settings.ensemble.sharing().meters;
-        connection.tenancy.get_or_insert_default().membership(&tenant.name, meters).admit(limit, now)
+        self.tenants.join(&mut self.connections[id], tenant, &self.settings.ensemble.sharing().meters, now)
+    }
+
+    /// Checks the tenants' shares of scarce memory, and for a stock client also their size limits.
+    #[inline]
+    pub(in crate::frontend) fn check_tenant_size(
+        &mut self,
+        id: ConnId,
+        write: &WriteRequest<'_>,
+        state: Option<&State>,
+    ) -> Result<(), Stop> {
+        let connection = &self.connections[id];
+        if self.tenants.memory.is_scarce()
+            && let Some(tenant) = self.tenants.over_memory_share(write, require(state)?)
+            && write.grows(&connection.auth, require(state)?)
+        {
+            self.effects.push(Effect::OverMemoryShare(tenant));
+            return Err(Stop::Refuse(LIMIT_REACHED));
+        }
+        let is_exceeded = self.tenants.is_near_size_limit(write)
+            && connection.is_stock()
+            && !require(state)?.settings().enforce_quota
+            && size_limits::would_exceed(write, &connection.auth, require(state)?);
+        if is_exceeded { Err(Stop::Refuse(LIMIT_REACHED)) } else { Ok(()) }
     }
 
     /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.
@@ -347,7 +394,7 @@ impl Frontend {
             return false;
         };
         if connection.is_super()
-            || connection.is_proxied() && connection.replay().is_some()
+            || connection.is_proxied() && connection.is_replaying()
             || self.watches.holds(id, path, WatcherKind::Any)
             || !tenancy.memberships.get(&tenant.name).is_some_and(Membership::counts_watches)
                 && !may_watch(&self.state, &connection.auth, path)

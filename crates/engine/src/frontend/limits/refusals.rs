@@ -91,7 +91,7 @@ fn is_refusal(error: ErrorCode) -> bool {
 
 impl Connection {
     pub(in crate::frontend) fn error_codes(&self) -> ErrorCodes {
-        if self.is_keeper && !self.retains_outcomes {
+        if self.keeper.is_recognised() && !self.retains_outcomes {
             ErrorCodes::Keeper
         } else if self.retains_outcomes || self.refusals.wants_exact_errors {
             ErrorCodes::All

@@ -397,5 +397,5 @@ impl Frontend {
 /// connection, and Ostler's client would retry the read. ZooKeeper clients are disconnected, as by ZooKeeper: only then
 /// does Pulsar retry the reads of a batch one by one.
 fn recovers_from_errors(connection: &Connection) -> bool {
-    connection.is_keeper || connection.retains_outcomes
+    connection.keeper.is_recognised() || connection.retains_outcomes
 }

@@ -12,7 +12,6 @@
 use ostler_tree::{State, View};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, EventType, Perms, WatcherKind, Zxid};
-use ostler_wire::proxy::Notice;
 use ostler_wire::{SetWatches, WatchList, event};
 
 use crate::ConnId;
@@ -75,7 +74,7 @@ impl Frontend {
     ) {
         let missed = match list {
             // The replay sends the exact events.
-            _ if self.connections[id].replay().is_some() => None,
+            _ if self.connections[id].is_replaying() => None,
             WatchList::Data => match state.lookup(path) {
                 None => Some(EventType::NodeDeleted),
                 Some(znode) => (znode.stat().mzxid > since).then_some(EventType::NodeDataChanged),
@@ -97,7 +96,7 @@ impl Frontend {
             None => self.watch(id, path, modes),
             // The watch is used up, as in ZooKeeper 3.9.6. Any client can act as a proxy, so it gets the notice of a watch that was set.
             Some(_) if self.is_unreadable(id, path, state.view()) => {
-                self.connections[id].notify_proxy(&Notice::Watched { modes: modes.into(), path: path.into() })
+                self.connections[id].report_watched(path, modes)
             }
             Some(event) => self.catch_up(id, event, path),
         }

@@ -108,7 +108,7 @@ impl Frontend {
             }
         }
         let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
-        if connection.polls_status {
+        if connection.proxy.polls_status() {
             recorder.polling_ended(connection.peer, now);
         }
         if !connection.has_replicated_session() {
@@ -251,7 +251,10 @@ impl Frontend {
         now: MonoTime,
     ) {
         let connection = &self.connections[id];
-        if bytes > JAVA_REPLY_BYTES && connection.has_replicated_session() && !connection.is_keeper {
+        if bytes > JAVA_REPLY_BYTES
+            && connection.has_replicated_session()
+            && !connection.keeper.is_recognised()
+        {
             let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
             self.settings.recorder.large_reply(connection.session, connection.generation, reply, now);
         }

@@ -12,10 +12,10 @@ use crate::frontend::limits::refusals::ErrorCodes;
 
 impl Connection {
     pub(in crate::frontend) fn client_kind(&self) -> ClientKind {
-        match &self.resumable {
-            Some(resumable) if resumable.is_proxied => ClientKind::Proxied(resumable.moved),
-            _ if self.error_codes() == ErrorCodes::Keeper => ClientKind::Keeper,
-            _ => ClientKind::Direct,
+        match self.proxied_kind() {
+            Some(kind) => kind,
+            None if self.error_codes() == ErrorCodes::Keeper => ClientKind::Keeper,
+            None => ClientKind::Direct,
         }
     }
 }

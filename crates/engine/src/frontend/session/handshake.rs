@@ -89,7 +89,7 @@ impl Frontend {
     }
 
     fn take_four_letter_word(&mut self, id: ConnId, bytes: Vec<u8>) {
-        if self.connections[id].is_surplus {
+        if self.connections[id].proxy.is_surplus() {
             return self.refuse_surplus(id);
         }
         let connection = &mut self.connections[id];
@@ -122,7 +122,9 @@ impl Frontend {
             return self.close(id, ConnectionEnd::BadHandshake);
         };
         let (hello, attach) = (Hello::find(payload), request.session != SessionId::NONE);
-        if self.connections[id].is_surplus && !(attach && hello.is_some_and(|hello| hello.moved.is_some())) {
+        if self.connections[id].proxy.is_surplus()
+            && !(attach && hello.is_some_and(|hello| hello.moved.is_some()))
+        {
             return self.refuse_surplus(id);
         }
         self.count_received(id);
@@ -332,8 +334,8 @@ impl Frontend {
         // So the first silence must start with a report too.
         self.heartbeats.touch(connection, now);
         connection.record_client(recorder);
-        connection.tenants_at_creation = if connecting.attach { 0 } else { self.tenants.version };
-        connection.is_fresh_client = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
+        connection.tenants_at_creation = self.tenants.version_at_creation(&connecting);
+        connection.keeper.observe_handshake(&connecting);
         // Another attach by the same client may have been applied, with a different offered secret. The old secret
         // stays valid in any case.
         let next = state.session(session).map(|row| row.next_secret);

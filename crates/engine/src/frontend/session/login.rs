@@ -6,11 +6,10 @@ use std::fmt;
 use ostler_sasl::{Failure, ServerSession, Step};
 use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
-use ostler_wire::keeper::FEATURE_FLAGS;
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
 use crate::frontend::request::ClientRequest;
-use crate::frontend::request::decoder::{HEAD_BYTES, Head};
+use crate::frontend::request::decoder::Head;
 use crate::frontend::request::operation::Kind;
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::{ConnId, ConnToken};
@@ -203,11 +202,8 @@ impl Frontend {
         }
         let required = self.settings.auth.required.join(" or ");
         self.audit_login(id, format_args!("authentication required: the client has no {required} identity"));
-        // Keeper clients send this request first.
         let connection = &mut self.connections[id];
-        connection.is_keeper |= operation.is(OpCode::GetData)
-            && Request::path_of(OpCode::GetData, &rest[HEAD_BYTES..])
-                .is_some_and(|path| path == FEATURE_FLAGS);
+        connection.keeper.observe_unauthenticated(operation, rest);
         connection.reply_error(xid, Zxid(0), ErrorCode::SessionClosedRequireSaslAuth);
         self.answered(id, operation.nearest(), xid, Zxid(0), now, now);
         self.stats.auth_failed.add(1);
@@ -258,6 +254,7 @@ impl Frontend {
 mod tests {
     use ostler_sasl::jaas::JaasFile;
     use ostler_sasl::{ClientSession, ClientStep, Credentials, Mechanism, ServerSettings};
+    use ostler_wire::keeper::FEATURE_FLAGS;
 
     use super::*;
     use crate::SaslSettings;

@@ -54,7 +54,7 @@ impl Frontend {
         let mut transport = Transport::new(dialect);
         transport.push(rest);
         let connection = &mut self.connections[id];
-        connection.is_keeper = true;
+        connection.keeper.recognise();
         connection.transport = Some(Box::new(transport));
         self.handle_connect(id, request, state, now);
     }

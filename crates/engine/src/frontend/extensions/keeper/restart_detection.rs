@@ -7,9 +7,9 @@ use ostler_tree::State;
 use ostler_types::{CreateMode, Generation, SessionId};
 use ostler_wire::{Create, Request};
 
+use super::KeeperClient;
 use crate::command::ProgramAnnouncement;
 use crate::frontend::Frontend;
-use crate::frontend::connection::Connection;
 use crate::replica::end_of_replaced;
 
 /// Maximum length of a stored name, in bytes.
@@ -47,7 +47,7 @@ fn carries_name(request: &Request<'_>) -> bool {
     }
 }
 
-impl Connection {
+impl KeeperClient {
     /// Returns the client's introduction if this write carries its name.
     ///
     /// ClickHouse sets the data of its znode, and creates the znode if it is missing. Later writes are treated as

@@ -8,17 +8,15 @@ use ostler_wire::keeper::{
     API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, Feature, MAX_REQUEST_SIZE, feature_flags,
 };
 
-use crate::ConnId;
-use crate::command::ProgramAnnouncement;
-use crate::frontend::{Frontend, FrontendSettings};
+use crate::frontend::FrontendSettings;
 
 /// The parent, which does not exist.
-const ROOT: &str = "/keeper";
+pub(in crate::frontend::extensions) const ROOT: &str = "/keeper";
 /// The API version for clients that predate the feature flags. It allows filtered lists and multiRead.
 const VERSION: &str = "2";
 
 /// Whether every member can apply Keeper's writes, so that they may enter the log.
-pub(in crate::frontend) fn has_writes(state: &State) -> bool {
+pub(super) fn has_writes(state: &State) -> bool {
     state.settings().feature_level >= Settings::KEEPER
 }
 
@@ -77,24 +75,4 @@ pub(in crate::frontend) fn data_at(
 /// The Stat of one of these znodes.
 pub(in crate::frontend) fn stat_of(data: &[u8]) -> Stat {
     Stat { data_length: data.len() as i32, ..Stat::default() }
-}
-
-impl Frontend {
-    /// Recognizes a Keeper client by a successful getData of one of these znodes.
-    #[inline]
-    pub(in crate::frontend) fn recognise_keeper(&mut self, id: ConnId, path: &str, state: &State) {
-        if !path.starts_with(ROOT) {
-            return;
-        }
-        let connection = &mut self.connections[id];
-        if path == FEATURE_FLAGS || path == API_VERSION {
-            connection.is_keeper = true;
-            connection.introduction = has_writes(state).then_some(ProgramAnnouncement::Running);
-        } else if path == MAX_REQUEST_SIZE && connection.is_fresh_client && connection.introduction.is_some()
-        {
-            // Releases that read this znode send their last seen zxid in each handshake, and it is zero only after a
-            // restart. Older releases never send it.
-            connection.introduction = Some(ProgramAnnouncement::Started);
-        }
-    }
 }

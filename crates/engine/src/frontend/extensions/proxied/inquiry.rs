@@ -41,7 +41,7 @@ impl Frontend {
         let response = if is_confirmed { inquiry::CONFIRMED } else { inquiry::DECLINED };
         self.connections[id].output.bytes().extend_from_slice(response);
         // One connection cannot be used to guess passwords, or to keep this thread busy.
-        if is_confirmed && !std::mem::replace(&mut self.connections[id].polls_status, true) {
+        if is_confirmed && !std::mem::replace(&mut self.connections[id].proxy.polls_status, true) {
             self.flush(id);
         } else {
             self.close(id, ConnectionEnd::StatusAnswered);

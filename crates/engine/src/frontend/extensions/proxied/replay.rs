@@ -6,9 +6,8 @@
 //! If the history or the pin is gone, a proxy's replay continues as far as the znodes prove that they are unchanged.
 
 use ostler_tree::{Aspect, ChangeKind, Pin, State, Unchanged};
-use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, Stat, Zxid};
+use ostler_types::{ErrorCode, Stat, Xid, Zxid};
 use ostler_wire::keeper::{self, Read};
 use ostler_wire::proxy::{PROXY_XID, WatchModes};
 use ostler_wire::replay::ReplayStep;
@@ -24,8 +23,6 @@ use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::{ClientRequest, RequestContext, Stop};
 use crate::reply::translate_failure;
 
-/// Number of changes that a frontend replays in one iteration, which takes about a millisecond. A transaction is never split.
-const CHANGES_PER_ITERATION: usize = 16_384;
 /// Number of znodes that one proof may visit, which takes some tens of milliseconds.
 const MAX_VISITS: usize = 1 << 17;
 /// Idle connections with watches get a progress notice after the history has advanced by this fraction of its limit.
@@ -35,18 +32,18 @@ const PERIODIC_NOTICE: (Millis, u64) = (Millis(1_000), 256 << 10);
 
 /// A replay in progress.
 #[derive(Debug)]
-pub(in crate::frontend) struct Replay {
+pub(super) struct Replay {
     /// The connection has all events up to this transaction, and no later one.
     pub(super) position: Zxid,
     /// Set while reads are served at that position.
-    pub(in crate::frontend) reads: Option<EarlierState>,
+    pub(super) reads: Option<EarlierState>,
     /// The connection's watches are proven to have no events up to this transaction.
     quiet_through: Zxid,
 }
 
 /// The source of the reads in a replay.
 #[derive(Clone, Debug)]
-pub(in crate::frontend) enum EarlierState {
+pub(super) enum EarlierState {
     Pinned(Pin),
     /// The current state, for the znodes that have not changed.
     Unchanged,
@@ -62,30 +59,20 @@ pub(super) fn misses_no_event(proof: &mut Unchanged<'_>, path: &str, modes: Watc
     aspects.into_iter().all(|(watching, aspect)| modes.0 & watching == 0 || proof.proves(path, aspect))
 }
 
-/// The replays of one frontend.
-#[derive(Debug, Default)]
-pub(in crate::frontend) struct Replays {
-    /// Number of changes that were replayed, or examined for pages of the history, in this iteration.
-    pub(in crate::frontend) replayed: usize,
-    /// Set if a replay waits for the next iteration.
-    pub(in crate::frontend) is_paused: bool,
-    /// Set if a connection may receive progress notices.
-    pub(super) has_connections: bool,
-    /// The time and [`State::history_appended`] at the last notice to idle connections.
-    last_notice: (MonoTime, u64),
-}
-
-impl Replays {
-    /// Returns whether this iteration has read enough of the history, and requests another iteration if so.
-    pub(in crate::frontend) fn must_pause(&mut self) -> bool {
-        let is_spent = self.replayed >= scaled(CHANGES_PER_ITERATION);
-        self.is_paused |= is_spent;
-        is_spent
-    }
-}
-
 impl Connection {
-    pub(in crate::frontend) fn replay(&self) -> Option<&Replay> {
+    /// Whether the connection's position is in the past, so that it lacks later events.
+    #[inline]
+    pub(in crate::frontend) fn is_replaying(&self) -> bool {
+        self.replay().is_some()
+    }
+
+    /// Whether a read is a step of a proxy's replay. Such a step follows the attach, and is no read of the client.
+    #[inline]
+    pub(in crate::frontend) fn is_replay_step(&self, xid: Xid) -> bool {
+        xid == PROXY_XID && self.is_proxied()
+    }
+
+    pub(super) fn replay(&self) -> Option<&Replay> {
         self.resumable.as_ref()?.replay.as_ref()
     }
 
@@ -101,8 +88,8 @@ impl Frontend {
         &self,
         cx: &RequestContext<'_>,
         request: &ClientRequest<'_>,
-        replay: &Replay,
     ) -> Result<Option<Pin>, Stop> {
+        let Some(replay) = self.connections[cx.id].replay() else { return Ok(None) };
         let (state, op) = (cx.state, request.operation.nearest());
         let names_record = || Request::path_of(op, &request.body).is_some_and(|path| is_record(&path));
         match replay.reads.as_ref().filter(|_| request.operation.is_keeper() || !names_record()) {
@@ -132,7 +119,7 @@ impl Frontend {
     }
 
     /// Serves one step, or defers it if it needs more than this iteration.
-    pub(in crate::frontend) fn serve_replay(
+    pub(in crate::frontend::extensions) fn serve_replay(
         &mut self,
         cx: RequestContext<'_>,
         step: ReplayStep,
@@ -166,7 +153,7 @@ impl Frontend {
             return Err(ErrorCode::Unimplemented);
         }
         connection.resumable.get_or_insert_default();
-        self.replays.has_connections = true;
+        self.proxies.has_connections = true;
         match step {
             ReplayStep::Progress => {}
             ReplayStep::Writes => return self.reply_in_doubt(id, xid, state).map(|()| true),
@@ -207,7 +194,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         let zxid = connection.replay().map_or(state.last_zxid(), |replay| replay.position);
         // A position means nothing in another ensemble, which a successor session may have reached.
-        let ensemble = self.proxy_support.ensemble.to_be_bytes();
+        let ensemble = self.proxies.support.ensemble.to_be_bytes();
         let has_ensemble = matches!(step, ReplayStep::Progress | ReplayStep::From(_));
         ReplyWriter::begin(connection.output.bytes(), xid, zxid, None)
             .data_and_stat(Some(if has_ensemble { &ensemble } else { &[] }), &Stat::default());
@@ -248,11 +235,11 @@ impl Frontend {
             if self.watches.paths_of(id) == 0 {
                 break;
             }
-            if self.replays.must_pause() || self.connections[id].output.len() > OUTPUT_HIGH_WATER {
-                self.replays.is_paused = true;
+            if self.history_budget.must_pause() || self.connections[id].output.len() > OUTPUT_HIGH_WATER {
+                self.history_budget.pause();
                 return Ok(false);
             }
-            self.replays.replayed += transaction.changes().len();
+            self.history_budget.spend(transaction.changes().len());
             for change in transaction.changes() {
                 if let ChangeKind::Event(event) = change.kind
                     && self.watches.trigger_for(id, event, change.path)
@@ -270,14 +257,14 @@ impl Frontend {
     /// Like [`advance_replay`](Self::advance_replay), without the history. Fails unless the watches have provably had no event.
     fn skip_unchanged(&mut self, cx: RequestContext<'_>, through: Zxid) -> Result<bool, ErrorCode> {
         let RequestContext { id, state, .. } = cx;
-        if !state.is_settled() || self.replays.must_pause() {
+        if !state.is_settled() || self.history_budget.must_pause() {
             return Ok(false);
         }
         let position = self.connections[id].replay_mut()?.position;
         let mut proof = state.unchanged_since(position, &self.connections[id].auth, MAX_VISITS);
         let is_proven =
             self.watches.watches_of(id).all(|(path, modes)| misses_no_event(&mut proof, &path, modes.into()));
-        self.replays.replayed += MAX_VISITS - proof.visits_left();
+        self.history_budget.spend(MAX_VISITS - proof.visits_left());
         if !is_proven {
             return Err(ErrorCode::NoNode);
         }
@@ -312,30 +299,25 @@ impl Frontend {
         Ok(reply)
     }
 
-    /// Continues paused replays, and keeps the positions of idle connections within the history.
-    pub(in crate::frontend) fn tick_replays(&mut self, now: MonoTime) {
-        self.replays.replayed = 0;
-        if std::mem::take(&mut self.replays.is_paused) {
-            self.wake_blocked_reads();
-            self.resume(now);
-        }
-        if !self.replays.has_connections || !self.heartbeats.is_report_due(now) {
+    /// Keeps the positions of idle connections within the history.
+    pub(in crate::frontend::extensions) fn notify_idle_connections(&mut self, now: MonoTime) {
+        if !self.proxies.has_connections || !self.heartbeats.is_report_due(now) {
             return;
         }
         let state = self.state.clone();
         let state = state.read();
-        let ((at, appended), (interval, bytes)) = (self.replays.last_notice, PERIODIC_NOTICE);
+        let ((at, appended), (interval, bytes)) = (self.proxies.last_notice, PERIODIC_NOTICE);
         let advance = state.history_appended().abs_diff(appended);
         if advance <= (state.history_limits().bytes / NOTICES_PER_HISTORY) as u64
             && (advance < bytes || now.since(at) < interval)
         {
             return;
         }
-        self.replays.last_notice = (now, state.history_appended());
+        self.proxies.last_notice = (now, state.history_appended());
         self.drain_inbox(&state, now);
         let resumable = self.connections.iter().filter(|connection| connection.resumable.is_some());
         let resumable: Vec<_> = resumable.map(|connection| connection.token.id).collect();
-        self.replays.has_connections = !resumable.is_empty();
+        self.proxies.has_connections = !resumable.is_empty();
         for id in resumable {
             if self.watches.paths_of(id) > 0 && self.connections[id].output.len() == 0 {
                 self.flush(id);

@@ -10,9 +10,9 @@ use crate::frontend::request::write_request::{Step, WriteRequest};
 
 /// The permissions of one client in the current state.
 #[derive(Clone, Copy)]
-pub(in crate::frontend) struct Rights<'s> {
-    pub(in crate::frontend) state: &'s State,
-    pub(in crate::frontend) auth: &'s [AuthId],
+pub(super) struct Rights<'s> {
+    pub(super) state: &'s State,
+    pub(super) auth: &'s [AuthId],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ enum Access {
 
 impl Rights<'_> {
     /// Whether the client has one of the permissions `wanted` at `path`.
-    pub(in crate::frontend) fn permits(self, path: &str, wanted: Perms) -> bool {
+    pub(super) fn permits(self, path: &str, wanted: Perms) -> bool {
         self.access(path, wanted) == Access::Permitted
     }
 

@@ -17,14 +17,14 @@ const SCAN_MS: Millis = Millis(100);
 
 /// The tenants that are near a size limit. The writes to all others need no prediction, and so no lock.
 #[derive(Debug, Default)]
-pub(in crate::frontend) struct NearLimits {
+pub(super) struct NearLimits {
     names: BTreeSet<Arc<str>>,
     next_scan: MonoTime,
 }
 
 impl NearLimits {
     #[inline]
-    pub(in crate::frontend) fn refresh(&mut self, tenants: &Tenants, state: &State, now: MonoTime) {
+    pub(super) fn refresh(&mut self, tenants: &Tenants, state: &State, now: MonoTime) {
         if now < self.next_scan {
             return;
         }
@@ -40,7 +40,7 @@ impl NearLimits {
     }
 
     #[inline]
-    pub(in crate::frontend) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.invalidate();
         if !self.names.is_empty() {
             self.names.clear();
@@ -60,7 +60,7 @@ impl NearLimits {
 }
 
 /// Whether an operation of a write exceeds a limit of its tenant, together with those before it.
-pub(in crate::frontend) fn would_exceed(write: &WriteRequest<'_>, auth: &[AuthId], state: &State) -> bool {
+pub(super) fn would_exceed(write: &WriteRequest<'_>, auth: &[AuthId], state: &State) -> bool {
     let (mut sizes, mut is_exceeded) = (BTreeMap::new(), false);
     write.for_each_size_change(auth, state, |path, znodes, bytes| {
         let Some(tenant) = state.tenants().of_path(path) else { return };

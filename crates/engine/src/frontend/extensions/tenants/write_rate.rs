@@ -43,14 +43,14 @@ impl Frontend {
         if self.connections[id].tenancy.is_none() {
             return Ok(None);
         }
-        let requested = self.charges(id, write);
+        let requested = self.tenants.charges(&self.connections[id], write);
         match request.progress {
             _ if !has_rate(&requested) => return Ok(Some(requested)),
             Progress::WithinRate => return Ok(None),
             Progress::OverRate => return Err(Stop::Refuse(LIMIT_REACHED)),
             _ => {}
         }
-        let charges = self.permitted_write_charges(id, write, require(state)?);
+        let charges = self.tenants.permitted_write_charges(&self.connections[id], write, require(state)?);
         // An earlier write may grant the permission, which would let this one past the rate.
         if operations(&charges) < operations(&requested) && self.connections[id].queue().has_writes() {
             return Err(Stop::Wait(Wait::EarlierReplies));

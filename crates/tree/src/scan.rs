@@ -1,4 +1,10 @@
 //! Scans all znodes incrementally, for operators' queries about the whole tree. Writers can run between the parts.
+//!
+//! The queries are in this crate because it is optimised for speed, and `ostler-admin` for size.
+
+pub(crate) mod child_page;
+pub(crate) mod search;
+pub(crate) mod subtree_sizes;
 
 use ostler_types::{AuthId, SessionId};
 

@@ -1,8 +1,6 @@
 //! Lists the children of a znode, sorted by name and paginated.
 
-use std::collections::BinaryHeap;
-
-use ostler_tree::{View, ZnodeKey};
+use ostler_tree::{ChildPage, Names, Selection, View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
@@ -13,48 +11,10 @@ use super::{Kind, readable};
 use crate::http::Context;
 use crate::state_reader::PinnedTree;
 
-/// One page of children.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Names {
-    /// Sorted by name.
-    pub(super) names: Vec<(String, ZnodeKey)>,
-    /// Number of children that match the prefix.
-    pub(super) total: usize,
-    pub(super) has_more: bool,
-}
-
-/// Selects a page of children.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Selection<'w> {
-    pub(super) prefix: &'w str,
-    /// Only names that sort after this name are returned.
-    pub(super) after: &'w str,
-    pub(super) limit: usize,
-}
-
-/// Collects a page of names in one pass over the children. Memory use is bounded by the page size.
 pub(super) fn names(tree: &PinnedTree<'_>, parent: ZnodeKey, selection: Selection<'_>) -> Result<Names> {
-    let (mut first, mut total) = (BinaryHeap::<(String, ZnodeKey)>::new(), 0);
-    tree.for_each_child(parent, |view, child| {
-        let name = view.name(child);
-        if !name.starts_with(selection.prefix) {
-            return;
-        }
-        total += 1;
-        let is_wanted = name > selection.after || selection.after.is_empty();
-        // Keep one extra name to detect whether another page follows.
-        let fits = first.len() <= selection.limit || first.peek().is_some_and(|(last, _)| name < &**last);
-        if is_wanted && fits {
-            first.push((name.to_owned(), child));
-            if first.len() > selection.limit + 1 {
-                first.pop();
-            }
-        }
-    })?;
-    let mut names = first.into_sorted_vec();
-    let has_more = names.len() > selection.limit;
-    names.truncate(selection.limit);
-    Ok(Names { names, total, has_more })
+    let mut page = ChildPage::new(selection);
+    tree.for_each_child(parent, |view, child| page.offer(view, child))?;
+    Ok(page.finish())
 }
 
 #[derive(Serialize)]

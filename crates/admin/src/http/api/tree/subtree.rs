@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use ostler_tree::{Owner, View, ZnodeKey};
+use ostler_tree::{Names, Owner, Selection, View, ZnodeKey};
 use ostler_types::{Perms, SessionId};
 use serde::Serialize;
 
 use super::super::caller::Caller;
 use super::super::error::Result;
 use super::super::{ApiResponse, Call};
-use super::children::{self, Names, Selection};
-use super::{child, readable};
+use super::{child, children, readable};
 use crate::http::Context;
 
 /// Maximum number of znodes that one request visits.

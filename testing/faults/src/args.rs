@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::{Failure, Result, compare, lifecycle};
+use crate::{Failure, Result, lifecycle, plans};
 
 /// Runs real servers under client load, injects the faults of a plan, and checks the results.
 ///

@@ -1,6 +1,12 @@
-//! The address that a port listens on.
+//! The address that a port listens on, and the canonical form of socket addresses.
 
 use std::fmt;
+use std::net::SocketAddr;
+
+/// A dual-stack socket shows IPv4 addresses as IPv6 ones.
+pub fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
 
 /// A host and a port, as the configuration gives them.
 #[derive(Clone, Debug, PartialEq, Eq)]

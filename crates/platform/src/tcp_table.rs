@@ -6,6 +6,8 @@ pub mod sock_diag;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use crate::address::canonical;
+
 /// The states of interest, with the kernel's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -40,11 +42,6 @@ pub fn sockets(states: &[TcpState]) -> Vec<TcpSocket> {
     }
     // gVisor has no sock_diag, and a seccomp filter may deny it.
     proc_net::sockets(states)
-}
-
-/// A dual-stack socket shows IPv4 addresses as IPv6 ones.
-pub fn canonical(address: SocketAddr) -> SocketAddr {
-    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// Returns the listener that would accept a connection to `target`.

@@ -3,7 +3,8 @@
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-use super::{TcpSocket, TcpState, canonical};
+use super::{TcpSocket, TcpState};
+use crate::address::canonical;
 
 pub(super) fn sockets(states: &[TcpState]) -> Vec<TcpSocket> {
     let tables =

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token, Waker};
 use ostler_config::{ListenAddress, ListenConfig};
+use ostler_platform::address::canonical;
 use ostler_platform::listen::{ListenError, PortUse, bind};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::WriteFailureKind;
@@ -223,7 +224,7 @@ impl Acceptor {
     }
 
     fn admit(&mut self, stream: mio::net::TcpStream, peer: SocketAddr, port: Port) {
-        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let peer = canonical(peer);
         let kind = if port == Port::Secure { PortKind::Secure } else { PortKind::Plain };
         let place = match self.resources.admit(kind, peer.ip()) {
             Ok(place) => place,

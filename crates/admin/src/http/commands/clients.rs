@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use ostler_platform::address::canonical;
 use ostler_types::SessionId;
 use serde::Serialize;
 
@@ -67,7 +68,7 @@ impl Connections {
 
 impl Connection {
     fn new(report: &ConnectionReport, detail: Detail) -> Connection {
-        let peer = std::net::SocketAddr::new(report.peer.ip().to_canonical(), report.peer.port());
+        let peer = canonical(report.peer);
         Connection {
             remote_socket_address: peer.to_string(),
             interest_ops: report.interest(),

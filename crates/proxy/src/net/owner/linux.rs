@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use ostler_platform::tcp_table::canonical;
+use ostler_platform::address::canonical;
 use ostler_platform::tcp_table::sock_diag::{self, Connection};
 use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
 

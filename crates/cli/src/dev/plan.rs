@@ -9,7 +9,8 @@ use ostler_types::member::Role;
 use serde::{Deserialize, Serialize};
 
 use super::args::{DevArgs, Setting};
-use super::{DevError, Result, file, ports};
+use super::ports::{self, Reservations};
+use super::{DevError, Result, file};
 use crate::access::Access;
 use crate::super_user::{self, SUPER_DIGEST};
 use crate::tls::ca_directory::{self, CaDirectory};
@@ -18,10 +19,11 @@ use crate::tls::ca_directory::{self, CaDirectory};
 const DEFAULT_SERVERS: u8 = 3;
 
 /// The servers of an ensemble.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Plan {
     pub(super) dir: PathBuf,
     pub(super) members: Vec<Member>,
+    _reservations: Reservations,
 }
 
 /// Name of the generated client certificate.
@@ -69,11 +71,11 @@ impl Plan {
             Ok(bytes) => {
                 let members: Vec<Member> =
                     serde_json::from_slice(&bytes).map_err(|source| DevError::Plan { path: plan, source })?;
-                Plan { dir: dir.to_owned(), members }.check_matches(args)
+                Plan { dir: dir.to_owned(), members, _reservations: Reservations::default() }
+                    .check_matches(args)
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                let members = new_members(args)?;
-                let made = Plan { dir: dir.to_owned(), members };
+                let made = Plan::new(dir, args)?;
                 made.write_files(&args.settings)?;
                 // Write the plan last and atomically: its presence means that the directory is complete.
                 let bytes = serde_json::to_vec_pretty(&made.members).expect("a plan is plain data");
@@ -88,10 +90,17 @@ impl Plan {
 
     /// Creates an ensemble whose membership has no client addresses. It cannot be resumed.
     pub(super) fn unlisted(dir: &Path, args: &DevArgs) -> Result<Plan> {
-        let members = new_members(args)?.into_iter().map(|member| Member { is_unlisted: true, ..member });
-        let plan = Plan { dir: dir.to_owned(), members: members.collect() };
+        let mut plan = Plan::new(dir, args)?;
+        plan.members.iter_mut().for_each(|member| member.is_unlisted = true);
         plan.write_files(&args.settings)?;
         Ok(plan)
+    }
+
+    /// Chooses the ports of a new ensemble.
+    fn new(dir: &Path, args: &DevArgs) -> Result<Plan> {
+        let mut reservations = Reservations::default();
+        let members = new_members(args, &mut reservations)?;
+        Ok(Plan { dir: dir.to_owned(), members, _reservations: reservations })
     }
 
     /// Returns this plan if it matches the arguments.
@@ -269,17 +278,17 @@ impl Member {
     }
 }
 
-fn new_members(args: &DevArgs) -> Result<Vec<Member>> {
+fn new_members(args: &DevArgs, reservations: &mut Reservations) -> Result<Vec<Member>> {
     let voters = args.servers.unwrap_or(DEFAULT_SERVERS);
     let count = usize::from(voters + args.observers.unwrap_or(0));
     let ports = match args.base_port {
         Some(base) => ports::from_base(base, 3 * count)?,
-        None => ports::any(3 * count, &[])?,
+        None => ports::any(3 * count, &[], reservations)?,
     };
     let is_decided = |set: &Setting| set.is("admin.enableServer") || set.is("admin.serverPort");
     let admin_ports = match args.settings.iter().any(is_decided) {
         true => Vec::new(),
-        false => ports::any(count, &ports)?,
+        false => ports::any(count, &ports, reservations)?,
     };
     let member = |index: usize| Member {
         id: index as u8 + 1,
@@ -349,7 +358,7 @@ mod tests {
         assert!(plan.access().unwrap().is_encrypted());
         // TLS is remembered in the directory.
         let again = Plan::make(dir.path(), &DevArgs { tls: false, ..args }).unwrap();
-        assert_eq!(again, plan);
+        assert_eq!((again.dir, again.members), (plan.dir, plan.members));
     }
 
     #[test]
@@ -361,7 +370,8 @@ mod tests {
         assert!(!dir.path().join("ensemble.json.tmp").exists());
         let changed = first.config_file(&first.members[0]);
         fs::write(&changed, "changed").unwrap();
-        assert_eq!(Plan::make(dir.path(), &DevArgs::default()).unwrap(), first);
+        let again = Plan::make(dir.path(), &DevArgs::default()).unwrap();
+        assert_eq!((again.dir, again.members), (first.dir, first.members));
         assert_eq!(fs::read_to_string(&changed).unwrap(), "changed");
         for (args, expected) in [
             (

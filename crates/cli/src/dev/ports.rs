@@ -3,7 +3,6 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::{Mutex, PoisonError};
 
 use super::{DevError, Result};
 
@@ -13,9 +12,9 @@ const FIRST: u16 = 10_240;
 /// while its server is down.
 const USUAL_EPHEMERAL: u16 = 32_768;
 
-/// A bound UDP port reserves the TCP port of the same number against other ensembles, also while its server is not listening. A
-/// process runs one ensemble, so the reservations last until it exits.
-static RESERVATIONS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+/// A bound UDP port reserves the TCP port of the same number against other ensembles, also while its server is not listening.
+#[derive(Debug, Default)]
+pub(super) struct Reservations(Vec<UdpSocket>);
 
 /// Returns `count` consecutive ports starting at `base`, if all are free.
 pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
@@ -28,13 +27,14 @@ pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
 }
 
 /// Reserves `count` free ports that are not in `taken`. The search starts at a random port.
-pub(super) fn any(count: usize, taken: &[u16]) -> Result<Vec<u16>> {
+pub(super) fn any(count: usize, taken: &[u16], reservations: &mut Reservations) -> Result<Vec<u16>> {
     let end =
         ephemeral().filter(|&end| usize::from(end) > usize::from(FIRST) + 1_000).unwrap_or(USUAL_EPHEMERAL);
     let range = end - FIRST;
     let start = (RandomState::new().build_hasher().finish() % u64::from(range)) as u16;
     let around = (0..range).map(|step| FIRST + (start + step) % range);
-    let free: Vec<u16> = around.filter(|&port| !taken.contains(&port) && reserve(port)).take(count).collect();
+    let free: Vec<u16> =
+        around.filter(|&port| !taken.contains(&port) && reserve(port, reservations)).take(count).collect();
     if free.len() < count {
         return Err(DevError::NoPorts { wanted: count, first: FIRST, last: end - 1 });
     }
@@ -48,12 +48,12 @@ fn ephemeral() -> Option<u16> {
 }
 
 /// Returns whether the port was free. The reservation comes first, because a probe could make another ensemble's server fail to bind.
-fn reserve(port: u16) -> bool {
+fn reserve(port: u16, reservations: &mut Reservations) -> bool {
     let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
     let is_reserved = reservation.as_ref().is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
     let is_free = !is_reserved && try_listen(port).is_ok();
     if is_free {
-        RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner).extend(reservation);
+        reservations.0.extend(reservation);
     }
     is_free
 }
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn ports_are_free_and_different() {
-        let mut ports = any(30, &[]).unwrap();
+        let mut ports = any(30, &[], &mut Reservations::default()).unwrap();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 30);
@@ -78,18 +78,19 @@ mod tests {
     #[test]
     fn a_reserved_port_is_not_free() {
         let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        assert!(!reserve(reservation.local_addr().unwrap().port()));
+        assert!(!reserve(reservation.local_addr().unwrap().port(), &mut Reservations::default()));
     }
 
     #[test]
     fn a_chosen_port_is_reserved_before_its_server_listens() {
-        assert!(!any(10, &[]).unwrap().into_iter().any(reserve));
+        let (mut ours, mut theirs) = (Reservations::default(), Reservations::default());
+        assert!(!any(10, &[], &mut ours).unwrap().into_iter().any(|port| reserve(port, &mut theirs)));
     }
 
     #[test]
     fn taken_ports_are_not_chosen() {
         let even: Vec<u16> = (FIRST..u16::MAX).step_by(2).collect();
-        assert!(any(10, &even).unwrap().iter().all(|port| port % 2 == 1));
+        assert!(any(10, &even, &mut Reservations::default()).unwrap().iter().all(|port| port % 2 == 1));
     }
 
     #[test]

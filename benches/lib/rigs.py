@@ -30,9 +30,9 @@ RESTART_PAUSE_S = 1
 class Rig:
     """One server, or several that replicate each other. The directory goes when it is closed."""
 
-    def __init__(self, kind, count, work, heap_mb=HEAP_MB, snap_count=0, slow=False, settings=None):
+    def __init__(self, kind, count, work, heap_mb=HEAP_MB, slow=False, settings=None):
         self.kind = kind
-        further = {**({"snapCount": snap_count} if snap_count else {}), **(settings or {})}
+        further = settings or {}
         self.directory = work / f"{kind}-{count}"
         if kind == "etcd":
             self.servers = etcd.members(self.directory, count)

@@ -49,9 +49,8 @@ class Workload:
     starts_server: bool = False
     keep_running: bool = False
     heap_mb: int = 1000
-    # Transactions between snapshots; 0 for the default. With it a server that is given millions of znodes writes all it
-    # has again and again meanwhile, which takes ZooKeeper a quarter of an hour.
-    snap_count: int = 0
+    # More settings of the servers.
+    settings: dict = field(default_factory=dict)
     # Position on the x axis of a curve, and which curve it is.
     curve: str = ""
     x: float = 0
@@ -60,6 +59,10 @@ class Workload:
     # Time added to every fsync. With a number, even 0, the first session is a follower's and disk_tables.py makes the table.
     fsync_ms: Optional[int] = None
 
+
+# With the default, a server that is given millions of znodes writes all it has again and again meanwhile, which takes
+# ZooKeeper a quarter of an hour.
+RARE_SNAPSHOTS = {"snapCount": 2_000_000}
 
 # Resident memory of a JVM is mostly garbage: this says how many bytes of its heap are alive.
 LIVE_HEAP = ("--collect", """for pid in {pids}; do jcmd $pid GC.run > /dev/null && jcmd $pid GC.heap_info; done |
@@ -168,17 +171,17 @@ def all_workloads(quick, seconds):
     made.append(Workload("memory", ("memory", "--znodes", znodes, "--watches", znodes, "--sessions", 100,
                                     "--settle", settle), MEMORY,
                          "memory", f"{znodes:,} znodes of 100 bytes, 100 sessions, {znodes:,} watches on them",
-                         rig="fresh", heap_mb=4000, snap_count=2_000_000))
+                         rig="fresh", heap_mb=4000, settings=RARE_SNAPSHOTS))
     made.append(Workload("memory/live-heap",
                          ("memory", "--znodes", znodes, "--watches", znodes, "--sessions", 100, "--settle", 1), MEMORY[:2],
                          "memory", "the same; of the JVM only what is alive on its heap", rig="fresh", heap_mb=4000,
-                         snap_count=2_000_000, more={"zookeeper": LIVE_HEAP}))
+                         settings=RARE_SNAPSHOTS, more={"zookeeper": LIVE_HEAP}))
     for watch, label in (("shared", "the same znodes watched by 100 sessions"), ("missing", "missing znodes watched")):
         made.append(Workload(f"memory/{watch}",
                              ("memory", "--znodes", znodes, "--watches", znodes, "--sessions", 100, "--watch", watch,
                               "--settle", settle),
                              MEMORY[1:2], "memory", f"{label}, {znodes:,} watches", servers=(1,), rig="fresh",
-                             heap_mb=4000, snap_count=2_000_000))
+                             heap_mb=4000, settings=RARE_SNAPSHOTS))
 
     for action, rounds, label in (
         ("kill-leader", 10, "leader killed with -9"),
@@ -259,7 +262,7 @@ def growth(quick, seconds):
         for mix in ("get", "set"):
             yield throughput(f"growth/znodes-{znodes}-{mix}", "growth", f"{mix}, 16 x 16, {znodes:,} znodes", mix,
                              16, 16, seconds, "--znodes", znodes, "--keep", rig=f"znodes-{znodes}", heap_mb=6000,
-                             snap_count=2_000_000, figures=(RATE,), curve=f"znodes-{mix}", x=znodes)
+                             settings=RARE_SNAPSHOTS, figures=(RATE,), curve=f"znodes-{mix}", x=znodes)
     for sessions in (1, 200, 1_000) if quick else (1, 1_000, 19_000):
         for mix in ("get", "set"):
             yield throughput(f"growth/sessions-{sessions}-{mix}", "growth", f"{mix}, {sessions:,} x 1", mix,
@@ -268,7 +271,7 @@ def growth(quick, seconds):
         yield throughput(f"growth/siblings-{siblings}", "growth",
                          f"create, delete and exists, 16 x 16, {siblings:,} siblings", "create,delete,exists=2", 16, 16,
                          seconds, "--znodes", siblings, "--siblings", siblings, "--create-in", "shared", "--keep",
-                         "--value-bytes", 10, rig=f"siblings-{siblings}", heap_mb=4000, snap_count=2_000_000,
+                         "--value-bytes", 10, rig=f"siblings-{siblings}", heap_mb=4000, settings=RARE_SNAPSHOTS,
                          figures=(RATE,), curve="siblings", x=siblings)
     for operations in (1, 100, 10_000):
         yield throughput(f"growth/multi-{operations}", "growth", f"multi of {operations:,} sets, 4 x 1", "multi", 4,

@@ -108,7 +108,9 @@ mod tests {
                 let printed = own(proc_net::sockets(states));
                 assert_eq!(printed.len(), states.len(), "{printed:?}");
                 match sock_diag::sockets(states) {
-                    Err(error) if error.raw_os_error().is_some() => eprintln!("SKIPPED: sock_diag: {error}"),
+                    Err(error) if error.raw_os_error().is_some() => {
+                        ostler_testkit::skip::skip(&format!("sock_diag is unavailable: {error}"))
+                    }
                     listed => assert_eq!(own(listed.unwrap()), printed),
                 }
             }

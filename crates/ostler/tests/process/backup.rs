@@ -8,7 +8,7 @@ use ostler_server::backup::{Contents, Store, StoreSettings};
 use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::proxy::Proxy;
 use crate::s3::{Behaviour, S3};
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
@@ -49,8 +49,7 @@ fn the_store_has_every_write_although_the_leader_and_the_writer_of_backups_are_k
     let settings = format!("ostler.backup.to={}\nostler.backup.logSeconds=1\nsnapCount=300", path.display());
     ensemble.form(&MEMBERS, &settings);
     let store = Store::open(path.to_str().unwrap(), &StoreSettings::default()).unwrap();
-    wait_for("the first backup", || contents(&store).is_some());
-    let first = contents(&store).unwrap().snapshots[0];
+    let first = wait_for("the first backup", || contents(&store)).snapshots[0];
 
     let mut alive = MEMBERS.to_vec();
     let leader = ensemble.leader(&alive);

@@ -2,12 +2,11 @@
 
 use std::net::TcpStream;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{Server, WAIT_TIMEOUT, command, run, text};
+use crate::server::{Server, command, run, text, wait_for};
 
 /// Runs `ostler bench` and returns its report.
 #[track_caller]
@@ -36,16 +35,10 @@ fn throughput_sessions_and_memory() {
     let address = server.address.to_string();
     let mix = "get=4,set=3,exists=2,children=1,create=3,delete=2,multi=1";
     for load in [["--outstanding", "4"], ["--rate", "500"]] {
-        let fixed = ["throughput", "--server", &address, "--mix", mix, "--seconds", "0.5", "--warmup", "0.1"];
-        let mut report = Value::Null;
-        // A pause of the machine can cover a whole measurement.
-        for _ in 0..3 {
-            report = bench(&[&fixed[..], &load, &["--value-bytes", "10,1000", "--siblings", "300"]].concat());
-            assert_eq!((&report["failed"], &report["unanswered"]), (&0.into(), &0.into()), "{report:#}");
-            if report["by_operation"].as_array().unwrap().len() == 7 {
-                break;
-            }
-        }
+        // Only the replies within the measurement count, so it must outlast a pause of the machine.
+        let fixed = ["throughput", "--server", &address, "--mix", mix, "--seconds", "3", "--warmup", "0.1"];
+        let report = bench(&[&fixed[..], &load, &["--value-bytes", "10,1000", "--siblings", "300"]].concat());
+        assert_eq!((&report["failed"], &report["unanswered"]), (&0.into(), &0.into()), "{report:#}");
         assert_eq!(report["by_operation"].as_array().unwrap().len(), 7, "{report:#}");
         // The server's process is found by its port.
         for figure in ["operations_per_second", "latency_us.p99.9", "server_process.resident_kib_after"] {
@@ -91,15 +84,8 @@ fn a_server_that_it_started_ends_with_it() {
     let serve = format!("exec '{program}' serve {} '{}'", ports[0], dir.path().join("data").display());
     let fixed = ["bench", "restart", "--server", &address, "--command", &serve, "--rounds", "1000"];
     let mut bench = command().args(fixed).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let serves = |wanted: bool| {
-        let begun = Instant::now();
-        while TcpStream::connect(&address).is_ok() != wanted {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "serves: {wanted}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    };
-    serves(true);
+    wait_for("the server", || TcpStream::connect(&address).is_ok());
     kill_process(Pid::from_child(&bench), Signal::TERM).unwrap();
     assert_eq!(bench.wait().unwrap().code(), Some(128 + 15));
-    serves(false);
+    wait_for("the end of the server", || TcpStream::connect(&address).is_err());
 }

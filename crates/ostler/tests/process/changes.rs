@@ -8,10 +8,9 @@ use ostler_client::{
     Perms, Transaction, Version, Zxid,
 };
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
+use crate::relay::{Direction, Relay, cut_after};
 use crate::server::{Server, WAIT_TIMEOUT, block_on, command, run, text};
 
 async fn connect(servers: impl ToString) -> Client {
@@ -62,21 +61,6 @@ fn changes_have_their_authors_and_are_guarded_by_their_acls() {
     });
 }
 
-/// Relays each connection to the next server, and cuts it in its second page. Only the first three are cut.
-async fn relay(listener: TcpListener, servers: Vec<std::net::SocketAddr>, cuts: mpsc::UnboundedSender<()>) {
-    const BYTES: u64 = 180_000;
-    for (number, address) in servers.iter().cycle().enumerate() {
-        let (mut client, _) = listener.accept().await.unwrap();
-        let mut server = TcpStream::connect(address).await.unwrap();
-        let ((mut requests, mut to_client), (replies, mut to_server)) = (client.split(), server.split());
-        let mut replies = tokio::io::AsyncReadExt::take(replies, if number < 3 { BYTES } else { u64::MAX });
-        tokio::select! {
-            _ = tokio::io::copy(&mut requests, &mut to_server) => {}
-            _ = tokio::io::copy(&mut replies, &mut to_client) => cuts.send(()).unwrap(),
-        }
-    }
-}
-
 #[test]
 fn a_stream_continues_on_other_servers_within_a_huge_transaction() {
     let mut ensemble = Ensemble::new(2);
@@ -93,17 +77,18 @@ fn a_stream_continues_on_other_servers_within_a_huge_transaction() {
         writer.create("/application", b"", CreateMode::Persistent).await.unwrap();
         writer.delete_recursive("/app/big").await.unwrap();
 
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, (sender, mut cuts)) = (listener.local_addr().unwrap(), mpsc::unbounded_channel());
-        tokio::spawn(relay(listener, vec![ensemble.address(1), ensemble.address(2)], sender));
-        let reader = connect(format!("{address}/app")).await;
+        // The first three connections are cut in their second page.
+        let relay = Relay::filtered(vec![ensemble.address(1), ensemble.address(2)], |number| {
+            cut_after(180_000, move |direction| number < 3 && direction == Direction::ToClient)
+        });
+        let reader = connect(format!("{}/app", relay.address)).await;
         let mut stream = reader.follow_changes("/", ChangeScope::Subtree, start);
         let mut next_paths = async || {
             let changes = next(&mut stream).await.unwrap().unwrap().changes;
             changes.into_iter().map(|change| change.path).collect::<Vec<_>>()
         };
         assert_eq!(next_paths().await, expected);
-        assert!((0..3).all(|_| cuts.try_recv().is_ok()));
+        assert!(relay.connections() > 3);
         let mut deleted = next_paths().await;
         deleted.sort();
         expected.insert(0, "/big".into());

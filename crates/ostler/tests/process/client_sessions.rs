@@ -8,11 +8,9 @@ use ostler_client::{
     Recreated, State, Succession, Version, Watched,
 };
 
+use crate::ensemble::{Ensemble, FAST_ELECTIONS};
 use crate::gate::Gate;
-use crate::member_servers::Ensemble;
-use crate::server::block_on;
-
-const MODES: [&str; 2] = ["leader", "follower"];
+use crate::server::{block_on, until};
 
 fn addresses(ensemble: &Ensemble, ids: &[u8]) -> String {
     ids.iter().map(|&id| ensemble.address(id).to_string()).collect::<Vec<_>>().join(",")
@@ -72,10 +70,7 @@ fn a_session_outlives_its_servers() {
             let event = fired.await.unwrap();
             assert_eq!((event.kind, event.path), (EventType::NodeCreated, format!("/t/round-{round}")));
             ensemble.start(killed);
-            // Poll without blocking the client's task.
-            while !ensemble.mode(killed).is_some_and(|mode| MODES.contains(&mode.as_str())) {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
+            until("the restarted server", async || ensemble.mode(killed)).await;
         }
         assert_eq!(client.status().borrow().session, Some(session), "still the same session");
         assert_eq!(client.get_ephemerals("/").await.unwrap(), ["/t/mine"]);
@@ -152,9 +147,7 @@ fn a_resumable_watch_gets_every_event_once_while_its_servers_are_killed() {
                 assert_eq!((event.kind, &*event.path), expected);
             }
             ensemble.start(killed);
-            while !ensemble.mode(killed).is_some_and(|mode| MODES.contains(&mode.as_str())) {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
+            until("the restarted server", async || ensemble.mode(killed)).await;
         }
         client.close().await.unwrap();
     });
@@ -162,9 +155,7 @@ fn a_resumable_watch_gets_every_event_once_while_its_servers_are_killed() {
 
 #[test]
 fn an_expired_session_has_a_successor() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
-    ensemble.start(1);
+    let mut ensemble = Ensemble::single("tickTime=200\nminSessionTimeout=500");
     block_on(async {
         let connect = addresses(&ensemble, &[1]);
         let successions = Arc::new(Mutex::new(Vec::<Succession>::new()));
@@ -227,9 +218,7 @@ fn an_expired_session_has_a_successor() {
 
 #[test]
 fn without_a_successor_expiry_is_final() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
-    ensemble.start(1);
+    let mut ensemble = Ensemble::single("tickTime=200\nminSessionTimeout=500");
     block_on(async {
         let options = Options::new().session_timeout(Duration::from_secs(4));
         let client = options.connect(&addresses(&ensemble, &[1])).await.unwrap();
@@ -248,7 +237,7 @@ fn without_a_successor_expiry_is_final() {
 #[test]
 fn a_read_only_server_is_left_for_a_better_one() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "readonlymode.enabled=true");
+    ensemble.form(&[1, 2, 3], &format!("readonlymode.enabled=true\n{FAST_ELECTIONS}"));
     block_on(async {
         ensemble.kill(2);
         ensemble.kill(3);

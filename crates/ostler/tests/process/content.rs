@@ -5,20 +5,32 @@ use std::path::Path;
 
 use ostler_client::connection::Client;
 use ostler_types::{CreateMode, Stat, open_acl};
-use ostler_wire::Request;
+use ostler_wire::{Request, Response};
 
 use crate::server::{Server, block_on, wait_for};
 
 /// Returns the data and Stat of every znode by path, including those below `/zookeeper`.
 pub async fn dump(client: &Client) -> BTreeMap<String, (Option<Vec<u8>>, Stat)> {
     let mut all = BTreeMap::new();
-    let mut left = vec!["/".to_owned()];
-    while let Some(path) = left.pop() {
-        let (data, stat) = client.get_data(&path, false).await.unwrap();
-        let children = client.get_children(&path, false).await.unwrap();
-        let parent = if path == "/" { "" } else { &path };
-        left.extend(children.iter().map(|name| format!("{parent}/{name}")));
-        all.insert(path, (data, stat));
+    let mut level = vec!["/".to_owned()];
+    while !level.is_empty() {
+        // Pipelined, because a round trip is slow on a busy machine.
+        let mut pending = Vec::new();
+        for path in std::mem::take(&mut level) {
+            let data = client.start(&Request::GetData { path: path.as_str().into(), watch: false }).await;
+            let children =
+                client.start(&Request::GetChildren { path: path.as_str().into(), watch: false }).await;
+            pending.push((path, data, children));
+        }
+        for (path, data, children) in pending {
+            let replies = (data.await.unwrap().response, children.await.unwrap().response);
+            let (Response::DataAndStat { data, stat }, Response::Strings { strings }) = replies else {
+                panic!("unexpected replies for {path}")
+            };
+            let parent = if path == "/" { "" } else { &path };
+            level.extend(strings.iter().map(|name| format!("{parent}/{name}")));
+            all.insert(path, (data, stat));
+        }
     }
     all
 }

@@ -6,7 +6,7 @@ use ostler_client::{Client, CreateMode, Options, Version};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::member_servers::SUPER_DIGEST;
+use crate::ensemble::SUPER_DIGEST;
 use crate::server::{Server, WAIT_TIMEOUT, block_on, run, text, wait_for};
 
 /// A server whose history holds a few dozen changes.
@@ -97,10 +97,9 @@ fn the_log_on_disk_names_the_author_and_the_state_before_a_recursive_delete() {
         "{remarks}"
     );
 
-    let mut recent = String::new();
-    wait_for("the search of the history", || {
-        recent = fixture.shell("get /zookeeper/ostler/recent-deletion/app").0;
-        recent.contains("floor")
+    let recent = wait_for("the search of the history", || {
+        Some(fixture.shell("get /zookeeper/ostler/recent-deletion/app").0)
+            .filter(|recent| recent.contains("floor"))
     });
     assert!(recent.contains("not_found"), "the log is not read: {recent}");
 
@@ -154,8 +153,9 @@ fn backups_answer_after_the_log_is_purged() {
             client.set_data("/other", &[0; 20_000], Version::Any).await.unwrap();
         }
     });
-    wait_for("the purge", || fixture.search("/app")["deletion"]["source"] == "backup");
-    let answer = fixture.search("/app");
+    let answer = wait_for("the purge", || {
+        Some(fixture.search("/app")).filter(|answer| answer["deletion"]["source"] == "backup")
+    });
     assert!(is_alice(&answer["deletion"]["author"]), "{answer:#}");
     fixture.restore(&answer);
 }
@@ -193,8 +193,9 @@ fn a_log_without_a_snapshot_shows_only_requests() {
 fn a_snapshot_restores_a_znode_whose_deletion_has_left_the_log() {
     let fixture = Fixture::start(|_| "snapCount=50".to_owned());
     fixture.delete_and_bury(300, 20_000);
-    wait_for("the purge", || fixture.search("/app")["state"] == "not_found");
-    let answer = fixture.search("/app");
+    let answer = wait_for("the purge", || {
+        Some(fixture.search("/app")).filter(|answer| answer["state"] == "not_found")
+    });
     let command = answer["restore_command"].as_str().unwrap();
     fixture.run(command.strip_prefix("ostler ").unwrap().strip_suffix(" --dry-run").unwrap(), "");
     assert_eq!(fixture.shell("get /app").0.trim(), "data");

@@ -1,43 +1,25 @@
 //! A real file system that is full: writes are refused, other requests are served, and the server recovers once space
 //! is freed.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 use ostler_wire::Request;
 
 use crate::server::{Server, WAIT_TIMEOUT, block_on, run, text, write_config};
+use crate::small_disk::{SmallDisk, ballast, fill};
 
-/// Starts a server on a file system of a few MiB in its own mount namespace. Returns `None` without the privileges for
-/// that.
+/// Starts a server on a file system of a few MiB in its own mount namespace. Returns `None` if the test is skipped.
 fn start_on_small_disk(dir: &Path, mount: &Path, settings: &str) -> Option<Server> {
     start_on_disk(dir, mount, settings, 4 << 20, "true")
 }
 
 /// As [`start_on_small_disk`], with the size in bytes and a shell command that prepares the file system.
 fn start_on_disk(dir: &Path, mount: &Path, settings: &str, bytes: u64, prepare: &str) -> Option<Server> {
-    let namespace = mount_namespace(mount)?;
-    let config = write_config(dir, settings);
-    let script = format!(
-        "mount -t tmpfs -o size={bytes} none {} && {prepare} && exec {} serve {}",
-        mount.display(),
-        env!("CARGO_BIN_EXE_ostler"),
-        config.display()
-    );
-    Some(Server::spawn(Command::new("unshare").args([namespace, "sh", "-c", &script])))
+    let mut command = SmallDisk::or_skip()?.command(mount, bytes, prepare);
+    Some(Server::spawn(command.arg("serve").arg(write_config(dir, settings))))
 }
-
-/// Returns the `unshare` option that creates a mount namespace, as root or through a user namespace.
-pub fn mount_namespace(mount: &Path) -> Option<&'static str> {
-    ["-m", "-rm"].into_iter().find(|how| {
-        let probe = format!("mount -t tmpfs none {}", mount.display());
-        Command::new("unshare").args([how, "sh", "-c", &probe]).output().is_ok_and(|o| o.status.success())
-    })
-}
-
-pub const NOT_ALLOWED: &str = "this user may not mount a file system in a namespace (unshare -m)";
 
 #[test]
 fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
@@ -45,15 +27,11 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
     let mount = dir.path().join("data");
     std::fs::create_dir(&mount).unwrap();
     let settings = "preAllocSize=512\nsnapCount=100000\ntickTime=500";
-    let Some(server) = start_on_small_disk(dir.path(), &mount, settings) else {
-        eprintln!("skipped: {NOT_ALLOWED}");
-        return;
-    };
-    let inside = PathBuf::from(format!("/proc/{}/root{}", server.pid(), mount.display()));
-    let ballast = inside.join("ballast");
+    let Some(server) = start_on_small_disk(dir.path(), &mount, settings) else { return };
+    let ballast = ballast(server.pid(), &mount);
     block_on(async {
-        let (client, mut events) = server.connect(10_000, None).await;
-        let (other, _) = server.connect(10_000, None).await;
+        let (client, mut events) = server.connect(30_000, None).await;
+        let (other, _) = server.connect(30_000, None).await;
         let other = other.session().clone();
         let acl = open_acl();
         client.create("/a", b"", &acl, CreateMode::Ephemeral).await.unwrap();
@@ -103,7 +81,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
         // New sessions are refused, to keep the reserve for existing sessions that reconnect.
         assert!(Client::connect(server.address, &ConnectOptions::default()).await.is_err());
         server.wait_for_log("the log is out of disk space and only existing sessions");
-        let (back, _) = server.connect(10_000, Some(other)).await;
+        let (back, _) = server.connect(30_000, Some(other)).await;
         assert!(back.exists("/never", false).await.unwrap().is_none());
         assert_eq!(back.exists("/kept", false).await.unwrap().unwrap().version, version);
         back.close().await.unwrap();
@@ -129,10 +107,7 @@ fn old_snapshots_never_fill_the_disk() {
     std::fs::create_dir(&mount).unwrap();
     // Without autopurge every snapshot would stay: some forty of them, of 200 kB each.
     let settings = "preAllocSize=256\nsnapCount=20\ntickTime=500";
-    let Some(server) = start_on_small_disk(dir.path(), &mount, settings) else {
-        eprintln!("skipped: {NOT_ALLOWED}");
-        return;
-    };
+    let Some(server) = start_on_small_disk(dir.path(), &mount, settings) else { return };
     block_on(async {
         let client = server.client().await;
         let mut noise = 7u64;
@@ -164,11 +139,9 @@ fn an_admitted_write_waits_for_space_and_blocks_neither_reads_nor_shutdown() {
     let mount = dir.path().join("data");
     std::fs::create_dir(&mount).unwrap();
     let Some(server) = start_on_small_disk(dir.path(), &mount, "preAllocSize=64\ntickTime=500") else {
-        eprintln!("skipped: {NOT_ALLOWED}");
         return;
     };
-    let inside = PathBuf::from(format!("/proc/{}/root{}", server.pid(), mount.display()));
-    let ballast = inside.join("ballast");
+    let ballast = ballast(server.pid(), &mount);
     block_on(async {
         let (writer, reader) = (server.client().await, server.client().await);
         writer.create("/a", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -230,10 +203,7 @@ fn a_disk_that_the_log_has_filled_recovers_and_never_stays_full() {
     let mount = dir.path().join("data");
     std::fs::create_dir(&mount).unwrap();
     let copy = format!("cp -a {}/data/. {}", large.path().display(), mount.display());
-    let Some(server) = start_on_disk(dir.path(), &mount, "", (8 << 20) + (100 << 10), &copy) else {
-        eprintln!("skipped: {NOT_ALLOWED}");
-        return;
-    };
+    let Some(server) = start_on_disk(dir.path(), &mount, "", (8 << 20) + (100 << 10), &copy) else { return };
     block_on(async {
         let client = server.client().await;
         for _ in 0..300 {
@@ -242,16 +212,4 @@ fn a_disk_that_the_log_has_filled_recovers_and_never_stays_full() {
         assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 374);
     });
     server.stop();
-}
-
-/// Fills the file system.
-pub fn fill(file: &Path) {
-    use std::io::Write;
-    let mut file = std::fs::File::create(file).unwrap();
-    let mut size = 64 << 10;
-    while size > 0 {
-        if file.write_all(&vec![1; size]).is_err() {
-            size /= 2;
-        }
-    }
 }

@@ -5,7 +5,7 @@ use std::fs;
 
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
 const NO_RECONFIG: &str = "reconfigEnabled=false";
@@ -66,7 +66,7 @@ fn three_servers_grow_to_five_and_shrink_again() {
     restart_with(&mut ensemble, 3, &five);
     for id in five {
         wait_for("no warning", || ensemble.mode(id).is_some() && !ensemble.word(id, "srvr").contains(DIFFER));
-        let record = ensemble.server_dir(id).join("data/ostler-server-lines");
+        let record = ensemble.data_dir(id).join("ostler-server-lines");
         wait_for("the record", || fs::read_to_string(&record).unwrap().lines().count() == 5);
     }
 
@@ -102,7 +102,7 @@ fn an_edit_that_is_undone_halfway_returns_to_the_old_members() {
 fn lines_that_differed_before_an_upgrade_are_followed_only_on_request() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], NO_RECONFIG);
-    let records = [1, 2].map(|id| (id, ensemble.server_dir(id).join("data/ostler-server-lines")));
+    let records = [1, 2].map(|id| (id, ensemble.data_dir(id).join("ostler-server-lines")));
     for (id, record) in &records {
         fs::remove_file(record).unwrap();
         restart_with(&mut ensemble, *id, &[1, 2]);
@@ -163,7 +163,7 @@ fn a_server_with_the_secret_serves_before_its_reconfig_and_not_after_its_removal
 
     assert_eq!(ensemble.add(4, 4, "participant"), Ok(vec![1, 2, 3, 4]));
     ensemble.wait_for_mode(4, &["leader", "follower"]);
-    wait_for("the end of the wait", || !ensemble.server_dir(4).join("data/ostler-prospective").exists());
+    wait_for("the end of the wait", || !ensemble.data_dir(4).join("ostler-prospective").exists());
     assert_eq!(ensemble.reconfig(4, &["--remove", "4"]), Ok(vec![1, 2, 3]));
     wait_for("the removal", || ensemble.mode(4).is_none());
 }

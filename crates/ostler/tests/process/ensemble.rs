@@ -1,308 +1,401 @@
-//! An ensemble whose servers a test starts, kills and pauses one by one.
+//! Servers of one ensemble, each a process, on loopback.
 
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Child, Stdio};
 
-use ostler_client::connection::{Client, ConnectError, ConnectOptions, Session};
+use ostler_client::connection::{Client, ConnectError, ConnectOptions};
+use ostler_testkit::ports::Ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::disk_full::mount_namespace;
-use crate::server::{WAIT_TIMEOUT, command, wait_for};
+use crate::server::{WAIT_TIMEOUT, command, run, text, until, wait_for};
+use crate::small_disk::{SmallDisk, ballast};
 
-/// Configured by `ostler dev`. Each server is a child process of the test and is killed on drop.
+/// `super:secret`.
+pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
+
+/// Settings of every server, unless its test overrides them. A pause of the machine of up to 3 s then causes no election,
+/// no report of a lost quorum or a slow server, and no expiry of a session with the default timeout.
+const STEADY: &str = "ostler.electionTicks=60\nostler.avoidBadLeader=false\nostler.slowRequestTime=1m\nmaxSessionTimeout=60000";
+
+/// The product's default election timeout, for tests of a server that is cut off. That takes several timeouts.
+pub const FAST_ELECTIONS: &str = "ostler.electionTicks=8";
+
+/// Enables the admin server on any free port; see [`Ensemble::http_address`].
+pub const HTTP: &str = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0";
+
+/// The directories and addresses of all servers, and the running processes, which are killed with the test.
 pub struct Ensemble {
-    pub servers: Vec<Member>,
-    /// Removed on drop.
-    _dir: Option<tempfile::TempDir>,
-}
-
-/// One server, running or not.
-pub struct Member {
-    pub id: u8,
-    pub address: String,
-    pub data_dir: PathBuf,
-    config_file: PathBuf,
-    pub log_file: PathBuf,
-    child: Option<Child>,
-    /// The `unshare` option that gives the server a temporary file system of a few MiB, if it uses one.
-    small_disk: Option<&'static str>,
-    /// Keeps other tests from choosing the ports while the server is down, as `ostler_testkit::ports` does.
-    _reservations: Vec<UdpSocket>,
-}
-
-/// Configures `servers` servers in `dir`, with empty data directories.
-fn plan(dir: &Path, servers: u8, settings: &[&str]) -> Vec<Member> {
-    // Stop `ostler dev` as soon as it has written the configuration, and remove any data that its servers created.
-    let mut dev = command();
-    dev.args(["dev", "--json", "--servers", &servers.to_string(), "--dir"]).arg(dir);
-    for setting in settings.iter().flat_map(|settings| settings.lines()) {
-        dev.args(["--set", setting]);
-    }
-    let mut dev = dev.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    wait_for("the plan", || dir.join("ensemble.json").exists());
-    kill_process(Pid::from_child(&dev), Signal::TERM).unwrap();
-    dev.wait().unwrap();
-    let plan: Value = serde_json::from_slice(&fs::read(dir.join("ensemble.json")).unwrap()).unwrap();
-    let member = |value: &Value| {
-        let id = value["id"].as_u64().unwrap().try_into().unwrap();
-        let home = dir.join(format!("server-{id}"));
-        let member = Member {
-            id,
-            address: format!("127.0.0.1:{}", value["client_port"]),
-            data_dir: home.join("data"),
-            config_file: home.join("zoo.cfg"),
-            log_file: home.join("server.log"),
-            child: None,
-            small_disk: None,
-            _reservations: ["client_port", "quorum_port", "election_port", "admin_port"]
-                .iter()
-                .filter_map(|key| UdpSocket::bind(format!("127.0.0.1:{}", value[key].as_u64()?)).ok())
-                .collect(),
-        };
-        member.wipe();
-        let _ = fs::remove_file(&member.log_file);
-        member
-    };
-    plan.as_array().unwrap().iter().map(member).collect()
+    dir: tempfile::TempDir,
+    ports: Ports,
+    /// The number of each server in the configuration.
+    numbers: Vec<i64>,
+    running: BTreeMap<u8, Child>,
+    /// Set if each server starts on a new file system of a few MiB.
+    small_disk: Option<SmallDisk>,
 }
 
 impl Ensemble {
-    /// Starts three servers and waits until they serve.
-    pub fn form(settings: &[&str]) -> Ensemble {
+    /// Prepares the servers 1 to `count` without starting them.
+    pub fn new(count: u8) -> Ensemble {
+        Ensemble::numbered((1..=count.into()).collect())
+    }
+
+    /// Prepares servers with these `myid` values. Methods refer to them as 1, 2, and so on.
+    pub fn numbered(numbers: Vec<i64>) -> Ensemble {
+        let ports = Ports::reserve(numbers.len() * 3).unwrap();
         let dir = tempfile::tempdir().unwrap();
-        let mut ensemble = Ensemble { servers: plan(dir.path(), 3, settings), _dir: Some(dir) };
-        ensemble.servers.iter_mut().for_each(Member::start);
-        ensemble.wait_until_all_serve();
+        std::fs::write(dir.path().join("auth"), "super:secret\n").unwrap();
+        Ensemble { dir, ports, numbers, running: BTreeMap::new(), small_disk: None }
+    }
+
+    /// Starts one server that keeps its port across restarts, and waits until it serves.
+    pub fn single(settings: &str) -> Ensemble {
+        let mut ensemble = Ensemble::new(1);
+        ensemble.configure(1, &[(1, "participant")], settings);
+        ensemble.start(1);
+        ensemble.wait_for_mode(1, &["standalone", "leader"]);
         ensemble
     }
 
-    /// Starts three servers, each on a file system of a few MiB. Returns `None` without the privileges for that.
-    pub fn form_on_small_disks(settings: &[&str]) -> Option<Ensemble> {
-        let dir = tempfile::tempdir().unwrap();
-        let mut servers = plan(dir.path(), 3, settings);
-        let namespace = mount_namespace(&servers[0].data_dir)?;
-        servers.iter_mut().for_each(|server| server.small_disk = Some(namespace));
-        servers.iter_mut().for_each(Member::start);
-        let ensemble = Ensemble { servers, _dir: Some(dir) };
-        ensemble.wait_until_all_serve();
+    /// As [`new`](Self::new), with a file system of a few MiB for each server. Returns `None` if the test must be skipped.
+    pub fn on_small_disks(count: u8) -> Option<Ensemble> {
+        let mut ensemble = Ensemble::new(count);
+        ensemble.small_disk = Some(SmallDisk::or_skip()?);
         Some(ensemble)
     }
 
-    /// Waits until all running servers are serving and one is leader. Returns the leader's index.
+    /// Returns a spare address of this server: its election port, which is never opened.
+    pub fn spare_address(&self, id: u8) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.ports_of(id)[2]).into()
+    }
+
+    pub fn address(&self, id: u8) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.ports_of(id)[0]).into()
+    }
+
+    /// Returns the client, quorum and election ports.
+    fn ports_of(&self, id: u8) -> [u16; 3] {
+        self.ports.as_chunks().0[usize::from(id) - 1]
+    }
+
+    pub fn number(&self, id: u8) -> i64 {
+        self.numbers[usize::from(id) - 1]
+    }
+
+    /// `host:port:port:role;host:port`.
+    pub fn spec(&self, id: u8, role: &str) -> String {
+        let [client, quorum, election] = self.ports_of(id);
+        format!("127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}")
+    }
+
+    /// Like `member`, with the unused election port as the quorum port.
+    pub fn moved_member(&self, id: u8) -> String {
+        let [client, quorum, election] = self.ports_of(id);
+        format!("{id}=127.0.0.1:{election}:{quorum}:participant;127.0.0.1:{client}")
+    }
+
+    /// Returns the server's specification for `reconfig --add`.
+    pub fn member(&self, id: u8, role: &str) -> String {
+        format!("{}={}", self.number(id), self.spec(id, role))
+    }
+
+    /// `super:secret`, for `--auth-file`.
+    pub fn auth_file(&self) -> PathBuf {
+        self.dir.path().join("auth")
+    }
+
+    pub fn server_dir(&self, id: u8) -> PathBuf {
+        self.dir.path().join(format!("server-{id}"))
+    }
+
+    pub fn data_dir(&self, id: u8) -> PathBuf {
+        self.server_dir(id).join("data")
+    }
+
+    /// Returns the path of a file with which to fill the small disk of a running server.
+    pub fn ballast(&self, id: u8) -> PathBuf {
+        ballast(self.running[&id].id(), &self.data_dir(id))
+    }
+
+    /// Writes the configuration of a server, with lines for `members`.
+    pub fn configure(&self, id: u8, members: &[(u8, &str)], settings: &str) {
+        let lines: Vec<_> =
+            members.iter().map(|&(id, role)| format!("server.{}\n", self.member(id, role))).collect();
+        self.write_config(id, &format!("{settings}\n{}", lines.concat()));
+    }
+
+    /// Writes a configuration without server lines.
+    pub fn configure_standalone(&self, id: u8) {
+        let address = self.address(id);
+        self.write_config(
+            id,
+            &format!("clientPortAddress={}\nclientPort={}\n", address.ip(), address.port()),
+        );
+    }
+
+    /// Writes a configuration whose server lines, if any, are in `settings`.
+    pub fn write_config(&self, id: u8, settings: &str) {
+        self.create_data_dir(id);
+        let text = format!(
+            "dataDir={}\nadmin.enableServer=false\npreAllocSize=1024\nmaxClientCnxns=0\n4lw.commands.whitelist=*\nreconfigEnabled=true\n\
+             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{STEADY}\n{settings}\n",
+            self.data_dir(id).display()
+        );
+        std::fs::write(self.config_file(id), text).unwrap();
+    }
+
+    fn create_data_dir(&self, id: u8) {
+        std::fs::create_dir_all(self.data_dir(id)).unwrap();
+        std::fs::write(self.data_dir(id).join("myid"), format!("{}\n", self.number(id))).unwrap();
+    }
+
+    pub fn config_file(&self, id: u8) -> PathBuf {
+        self.server_dir(id).join("zoo.cfg")
+    }
+
+    /// Starts a server without waiting for it to serve.
+    pub fn start(&mut self, id: u8) {
+        let mut log = File::options();
+        let log = log.append(true).create(true).open(self.log_file(id)).unwrap();
+        let mut command = self.small_disk.map_or_else(command, |disk| {
+            let (data, number) = (self.data_dir(id), self.number(id));
+            disk.command(&data, 4 << 20, &format!("echo {number} > '{}/myid'", data.display()))
+        });
+        // With its standard input, the server ends even if the test's process is killed.
+        command.args(["serve", "--stop-on-eof"]).arg(self.config_file(id));
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
+        let before = self.running.insert(id, command.spawn().unwrap());
+        assert!(before.is_none(), "server {id} runs");
+    }
+
+    /// Starts a server, and restarts it as a supervisor would, until it serves.
     #[track_caller]
-    pub fn wait_until_all_serve(&self) -> usize {
-        let started = Instant::now();
-        loop {
-            let running: Vec<usize> = (0..self.servers.len()).filter(|&at| self.servers[at].runs()).collect();
-            let modes: Vec<_> = running.iter().map(|&at| self.servers[at].mode()).collect();
-            let leaders: Vec<_> =
-                running.iter().zip(&modes).filter(|(_, mode)| mode.as_deref() == Some("leader")).collect();
-            if let [(leader, _)] = leaders[..]
-                && modes.iter().all(Option::is_some)
-            {
-                return *leader;
+    pub fn start_until_it_serves(&mut self, id: u8) {
+        self.start(id);
+        wait_for(&format!("server {id} to serve"), || {
+            if self.running.get_mut(&id).unwrap().try_wait().unwrap().is_some() {
+                self.running.remove(&id);
+                self.start(id);
             }
-            if started.elapsed() > WAIT_TIMEOUT {
-                let logs = self.servers.iter().map(Member::log).collect::<Vec<_>>().join("\n");
-                panic!("servers {running:?} are {modes:?}\n{logs}");
-            }
-            std::thread::sleep(Duration::from_millis(10));
+            self.mode(id)
+        });
+    }
+
+    /// Returns the servers that were started and not stopped.
+    pub fn running(&self) -> Vec<u8> {
+        self.running.keys().copied().collect()
+    }
+
+    /// Configures and starts servers that form an ensemble, and waits until they serve.
+    pub fn form(&mut self, ids: &[u8], settings: &str) {
+        let members: Vec<_> = ids.iter().map(|&id| (id, "participant")).collect();
+        for &id in ids {
+            self.configure(id, &members, settings);
+            self.start(id);
+        }
+        for &id in ids {
+            self.wait_for_mode(id, &["leader", "follower"]);
         }
     }
 
-    /// Returns the index of a follower.
-    pub fn follower(&self) -> usize {
-        (self.wait_until_all_serve() + 1) % self.servers.len()
-    }
-}
-
-impl Member {
-    pub fn start(&mut self) {
-        assert!(self.child.is_none(), "server {} runs", self.id);
-        let log = || File::options().append(true).create(true).open(&self.log_file).unwrap();
-        let mut serve = match self.small_disk {
-            None => command(),
-            Some(namespace) => {
-                let script = format!(
-                    "mount -t tmpfs -o size=4m none '{data}' && echo {} > '{data}/myid' && exec \"$@\"",
-                    self.id,
-                    data = self.data_dir.display()
-                );
-                let mut inside = std::process::Command::new("unshare");
-                inside.args([namespace, "sh", "-c", &script, "sh", env!("CARGO_BIN_EXE_ostler")]);
-                inside.env_remove("OSTLER_LOG");
-                inside
-            }
-        };
-        serve.arg("serve").arg("--stop-on-eof").arg(&self.config_file);
-        serve.stdin(Stdio::piped()).stdout(log()).stderr(log());
-        self.child = Some(serve.spawn().unwrap());
+    fn log_file(&self, id: u8) -> PathBuf {
+        self.server_dir(id).join("log")
     }
 
-    /// Returns the path of the file used to fill the server's small disk.
-    pub fn ballast(&self) -> PathBuf {
-        let root = format!("/proc/{}/root", self.child.as_ref().unwrap().id());
-        PathBuf::from(root + self.data_dir.join("ballast").to_str().unwrap())
+    /// Returns the output of all runs of a server.
+    pub fn log(&self, id: u8) -> String {
+        std::fs::read_to_string(self.log_file(id)).unwrap_or_default()
     }
 
-    pub fn runs(&self) -> bool {
-        self.child.is_some()
+    pub fn clear_log(&self, id: u8) {
+        std::fs::write(self.log_file(id), "").unwrap();
     }
 
-    pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal).unwrap();
+    /// Waits for the port that a server has opened because of [`HTTP`].
+    pub fn http_address(&self, id: u8) -> SocketAddr {
+        wait_for(&format!("the HTTP port of server {id}"), || {
+            let log = self.log(id);
+            let (line, _) = log.rsplit_once("admin HTTP server listening")?.1.split_once('\n')?;
+            Some(line.split_once("address=")?.1.trim().parse().unwrap())
+        })
+    }
+
+    #[track_caller]
+    pub fn wait_for_log(&self, id: u8, text: &str) {
+        wait_for(&format!("{text:?} in the log of server {id}"), || self.log(id).contains(text));
+    }
+
+    pub fn signal(&self, id: u8, signal: Signal) {
+        kill_process(Pid::from_child(&self.running[&id]), signal).unwrap();
     }
 
     /// `kill -9`.
-    pub fn kill(&mut self) {
-        let mut child = self.child.take().unwrap();
+    pub fn kill(&mut self, id: u8) {
+        let mut child = self.running.remove(&id).unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Sends SIGTERM and requires a clean exit.
-    #[track_caller]
-    pub fn stop(&mut self) {
-        self.signal(Signal::TERM);
-        assert_eq!(self.wait().code(), Some(0), "{}", self.log());
+    /// Sends SIGTERM and waits for the exit.
+    pub fn stop(&mut self, id: u8) {
+        self.signal(id, Signal::TERM);
+        assert_eq!(self.wait_for_exit(id), Some(0), "server {id}");
     }
 
-    /// Waits for the process to exit.
-    pub fn wait(&mut self) -> ExitStatus {
-        let mut child = self.child.take().unwrap();
-        // Keep standard input open, because the server stops when it closes.
-        let _input = child.stdin.take();
-        child.wait().unwrap()
+    /// Waits until a server exits by itself and returns its exit status.
+    pub fn wait_for_exit(&mut self, id: u8) -> Option<i32> {
+        let child = self.running.get_mut(&id).unwrap();
+        let status = wait_for(&format!("the end of server {id}"), || child.try_wait().unwrap());
+        self.running.remove(&id);
+        status.code()
     }
 
-    /// Restarts the server, as a supervisor would, until it serves.
-    #[track_caller]
-    pub fn start_until_it_serves(&mut self) {
-        let started = Instant::now();
-        while self.mode().is_none() {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "server {} never serves:\n{}", self.id, self.log());
-            match &mut self.child {
-                Some(child) => {
-                    if child.try_wait().unwrap().is_some() {
-                        self.child = None;
-                    }
-                }
-                None => self.start(),
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+    /// Removes the log, the snapshots and the identity of a server that does not run.
+    pub fn wipe(&self, id: u8) {
+        std::fs::remove_dir_all(self.data_dir(id).join("ostler")).unwrap();
     }
 
-    /// Returns the log output of all runs of this server.
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.log_file).unwrap_or_default()
+    /// Removes everything in the data directory of a server that does not run, except `myid`.
+    pub fn replace_disk(&self, id: u8) {
+        std::fs::remove_dir_all(self.data_dir(id)).unwrap();
+        self.create_data_dir(id);
     }
 
-    #[track_caller]
-    pub fn wait_for_log(&self, text: &str) {
-        let started = Instant::now();
-        while !self.log().contains(text) {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "{text:?} is not in the log:\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+    /// Copies a server's data to the directory `to`.
+    pub fn back_up(&self, id: u8, to: &Path) {
+        copy_data(&self.data_dir(id), to);
     }
 
-    /// Removes all data except `myid`.
-    pub fn wipe(&self) {
-        fs::remove_dir_all(&self.data_dir).unwrap();
-        fs::create_dir(&self.data_dir).unwrap();
-        fs::write(self.data_dir.join("myid"), format!("{}\n", self.id)).unwrap();
+    /// Replaces a server's disk, and copies the data of the directory `from` to it.
+    pub fn restore(&self, id: u8, from: &Path) {
+        self.replace_disk(id);
+        copy_data(from, &self.data_dir(id));
     }
 
-    /// Replaces the data with a copy from `from`, keeping `myid`.
-    pub fn restore(&self, from: &Path) {
-        self.wipe();
-        copy_files(&from.join("ostler"), &self.data_dir.join("ostler"));
-    }
-
-    /// Copies the server's data to `to`.
-    pub fn back_up(&self, to: &Path) {
-        copy_files(&self.data_dir.join("ostler"), &to.join("ostler"));
-    }
-
-    /// Returns `leader` or `follower`, or `None` if the server is not serving.
-    pub fn mode(&self) -> Option<String> {
-        let answer = self.ask("srvr");
-        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
-    }
-
-    /// Returns the reply to a four-letter word, or an empty string if the server is unreachable.
-    pub fn ask(&self, word: &str) -> String {
-        let ask = || -> std::io::Result<String> {
-            let mut socket = TcpStream::connect(&self.address)?;
-            socket.set_read_timeout(Some(Duration::from_secs(2)))?;
+    /// Returns the reply to a four-letter word, or an empty string if there is none.
+    pub fn word(&self, id: u8, word: &str) -> String {
+        let ask = || {
+            let mut socket = TcpStream::connect(self.address(id))?;
+            socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
             socket.write_all(word.as_bytes())?;
             let mut answer = String::new();
             socket.read_to_string(&mut answer)?;
-            Ok(answer)
+            std::io::Result::Ok(answer)
         };
         ask().unwrap_or_default()
     }
 
-    /// A client with a new session.
-    pub async fn client(&self) -> Client {
-        self.connect(30_000, None).await
+    /// The mode that a server reports, if it serves.
+    pub fn mode(&self, id: u8) -> Option<String> {
+        let answer = self.word(id, "srvr");
+        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
-    /// Retries until the server accepts the session.
-    pub async fn connect(&self, timeout_ms: u64, resume: Option<Session>) -> Client {
-        let session_timeout = Duration::from_millis(timeout_ms);
-        self.connect_with(&ConnectOptions { session_timeout, resume, ..ConnectOptions::default() }).await
+    #[track_caller]
+    pub fn wait_for_mode(&self, id: u8, modes: &[&str]) {
+        wait_for(&format!("server {id} to be one of {modes:?}"), || match self.mode(id) {
+            Some(mode) if modes.contains(&&*mode) => Ok(()),
+            other => Err(other),
+        });
     }
 
-    /// As [`connect`](Self::connect).
-    pub async fn connect_with(&self, options: &ConnectOptions) -> Client {
-        let started = Instant::now();
-        loop {
-            match Client::connect(&self.address, options).await {
-                Ok((client, _)) => return client,
-                Err(ConnectError::SessionExpired) => panic!("the session has expired"),
-                Err(error) => {
-                    assert!(started.elapsed() < WAIT_TIMEOUT, "server {}: {error}\n{}", self.id, self.log());
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
+    /// Returns the leader among `ids`.
+    #[track_caller]
+    pub fn leader(&self, ids: &[u8]) -> u8 {
+        wait_for("a leader", || ids.iter().copied().find(|&id| self.mode(id).as_deref() == Some("leader")))
+    }
+
+    /// Waits until all running servers serve and exactly one leads. Returns the leader.
+    #[track_caller]
+    pub fn wait_until_all_serve(&self) -> u8 {
+        wait_for("all servers to serve", || {
+            let modes: Vec<_> = self.running.keys().map(|&id| (id, self.mode(id))).collect();
+            let mut leaders = modes.iter().filter(|(_, mode)| mode.as_deref() == Some("leader"));
+            match (leaders.next(), leaders.next()) {
+                (Some(&(leader, _)), None) if modes.iter().all(|(_, mode)| mode.is_some()) => Ok(leader),
+                _ => Err(modes),
             }
-        }
+        })
     }
 
-    pub async fn try_connect(
-        &self,
-        timeout_ms: u64,
-        resume: Option<Session>,
-    ) -> Result<Client, ConnectError> {
-        let options = ConnectOptions {
-            session_timeout: Duration::from_millis(timeout_ms),
-            resume,
-            ..ConnectOptions::default()
+    /// Waits until all running servers are voters that are up to date. A server with a new disk serves before it votes.
+    #[track_caller]
+    pub fn wait_until_all_vote(&self) {
+        let synced = format!("zk_synced_followers\t{}\n", self.running.len() - 1);
+        wait_for("all servers to vote", || self.word(self.wait_until_all_serve(), "mntr").contains(&synced));
+    }
+
+    /// Runs `ostler reconfig` through a server. Returns the new members, or the message of a refusal.
+    pub fn reconfig(&self, through: u8, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        let (server, auth) = (self.address(through).to_string(), self.auth_file());
+        let mut all = vec!["reconfig", "--json", "--server", &server, "--auth-file", auth.to_str().unwrap()];
+        all.extend(arguments);
+        let output = run(&all);
+        if output.status.success() { Ok(self.ids(&text(&output.stdout))) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Adds a server in a role.
+    pub fn add(&self, through: u8, id: u8, role: &str) -> Result<Vec<u8>, String> {
+        self.reconfig(through, &["--add", &self.member(id, role)])
+    }
+
+    /// Returns the members as reported by server `through`.
+    pub fn members(&self, through: u8) -> Vec<u8> {
+        let output = run(&["config", "--json", "--server", &self.address(through).to_string()]);
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        self.ids(&text(&output.stdout))
+    }
+
+    /// The servers in the answer of `config` and `reconfig`.
+    fn ids(&self, json: &str) -> Vec<u8> {
+        let answer: Value = serde_json::from_str(json).unwrap();
+        let id = |server: &Value| {
+            self.numbers.iter().position(|number| server["id"] == *number).unwrap() as u8 + 1
         };
-        Ok(Client::connect(&self.address, &options).await?.0)
+        answer["servers"].as_array().unwrap().iter().map(id).collect()
+    }
+
+    pub async fn client(&self, id: u8) -> Client {
+        self.connect(id, ConnectOptions { session_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() }).await
+    }
+
+    /// Waits until the server accepts the session.
+    pub async fn connect(&self, id: u8, options: ConnectOptions) -> Client {
+        let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..options };
+        until(&format!("a session on server {id}"), async || {
+            match Client::connect(self.address(id), &options).await {
+                Err(ConnectError::SessionExpired) => panic!("server {id}: the session has expired"),
+                connected => connected.map(|(client, _)| client),
+            }
+        })
+        .await
     }
 }
 
-impl Drop for Member {
+impl Drop for Ensemble {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
+        for child in self.running.values_mut() {
             // Fails harmlessly if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
+        if std::thread::panicking() {
+            for id in 1..=self.numbers.len() as u8 {
+                eprintln!("--- server {id}\n{}", self.log(id));
+            }
+        }
     }
 }
 
-fn copy_files(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+fn copy_data(from: &Path, to: &Path) {
+    let (from, to) = (from.join("ostler"), to.join("ostler"));
+    std::fs::create_dir_all(&to).unwrap();
+    for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
     }
 }

@@ -2,20 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use ostler_client::connection::{ConnectError, ConnectOptions, LossCause};
+use ostler_client::connection::{Client, ConnectError, ConnectOptions, LossCause};
 use ostler_types::{CreateMode, open_acl};
 
 use crate::content::dump;
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, FAST_ELECTIONS};
 use crate::server::block_on;
 
 #[test]
 fn a_write_is_visible_on_all_servers_after_a_sync() {
-    let ensemble = Ensemble::form(&[]);
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
     block_on(async {
         let mut clients = Vec::new();
-        for server in &ensemble.servers {
-            clients.push(server.client().await);
+        for id in 1..=3 {
+            clients.push(ensemble.client(id).await);
         }
         for (writer, client) in clients.iter().enumerate() {
             let path = format!("/from-{writer}");
@@ -37,23 +38,26 @@ fn a_write_is_visible_on_all_servers_after_a_sync() {
 
 #[test]
 fn a_session_moves_to_another_server_with_its_ephemerals() {
-    let mut ensemble = Ensemble::form(&[]);
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.wait_until_all_serve();
     block_on(async {
-        let client = ensemble.servers[leader].client().await;
+        let client = ensemble.client(leader).await;
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         let session = client.session().clone();
-        ensemble.servers[leader].kill();
+        ensemble.kill(leader);
         client.ended().await;
-        for other in [1, 2].map(|step| (leader + step) % 3) {
-            let moved = ensemble.servers[other].connect(30_000, Some(session.clone())).await;
+        let resume = ConnectOptions { resume: Some(session.clone()), ..ConnectOptions::default() };
+        let others = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        for other in others {
+            let moved = ensemble.connect(other, resume.clone()).await;
             assert_eq!((moved.session().id, &moved.session().password), (session.id, &session.password));
             let stat = moved.exists("/mine", false).await.unwrap().expect("the ephemeral is there");
             assert_eq!(stat.ephemeral_owner, session.id);
             moved.set_data("/mine", b"still mine", -1).await.unwrap();
         }
-        let watcher = ensemble.servers[(leader + 1) % 3].client().await;
-        let last = ensemble.servers[(leader + 2) % 3].connect(30_000, Some(session)).await;
+        let watcher = ensemble.client(others[0]).await;
+        let last = ensemble.connect(others[1], resume).await;
         last.close().await.unwrap();
         watcher.sync("/").await.unwrap();
         assert_eq!(watcher.exists("/mine", false).await.unwrap(), None, "it ends with its session");
@@ -64,38 +68,42 @@ fn a_session_moves_to_another_server_with_its_ephemerals() {
 /// connection closes. No session expires, however long the outage lasts.
 #[test]
 fn without_a_majority_connections_close_and_sessions_live_on() {
-    let mut ensemble = Ensemble::form(&["tickTime=500"]);
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], &format!("tickTime=500\n{FAST_ELECTIONS}"));
     let timeout = Duration::from_millis(6_000);
     block_on(async {
-        let left = &ensemble.servers[0];
         // Disable heartbeats, so that the server closes the connection and not the client.
         let options =
             ConnectOptions { session_timeout: timeout, keep_alive: false, ..ConnectOptions::default() };
-        let client = left.connect_with(&options).await;
+        let client = ensemble.connect(1, options).await;
         assert_eq!(client.session().timeout, timeout);
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         let session = client.session().clone();
-        for other in [1, 2] {
-            ensemble.servers[other].kill();
+        for other in [2, 3] {
+            ensemble.kill(other);
         }
         let lost = client.create("/parked", b"", &open_acl(), CreateMode::Persistent).await;
         assert!(lost.is_err(), "a write cannot commit without a quorum");
         assert!(matches!(client.ended().await, LossCause::ClosedByServer));
 
-        // For two timeouts the client is refused, but never with a session expiry.
-        let left = &ensemble.servers[0];
+        // For three timeouts the client is refused, but never with a session expiry.
+        let resume = ConnectOptions {
+            session_timeout: timeout,
+            resume: Some(session.clone()),
+            ..ConnectOptions::default()
+        };
         let turned_away = Instant::now();
-        while turned_away.elapsed() < 2 * timeout {
-            match left.try_connect(6_000, Some(session.clone())).await {
+        while turned_away.elapsed() < 3 * timeout {
+            match Client::connect(ensemble.address(1), &resume).await {
                 Err(ConnectError::Refused | ConnectError::Io(_)) => {}
                 other => panic!("{other:?}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        for other in [1, 2] {
-            ensemble.servers[other].start();
+        for other in [2, 3] {
+            ensemble.start(other);
         }
-        let client = ensemble.servers[0].connect(6_000, Some(session.clone())).await;
+        let client = ensemble.connect(1, resume).await;
         let stat = client.exists("/mine", false).await.unwrap().expect("the ephemeral is there");
         assert_eq!(stat.ephemeral_owner, session.id);
         client.set_data("/mine", b"", -1).await.unwrap();

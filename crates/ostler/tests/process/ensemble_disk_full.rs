@@ -1,20 +1,24 @@
 //! One of three servers is out of disk space: the others continue, and no acknowledged write is lost.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
-
 use ostler_client::connection::{Client, Error};
 use ostler_types::{CreateMode, open_acl};
 
-use crate::disk_full::{NOT_ALLOWED, fill};
-use crate::ensemble::{Ensemble, Member};
+use crate::ensemble::{Ensemble, HTTP};
 use crate::ensemble_disks::compare;
+use crate::http;
 use crate::server::{block_on, wait_for};
+use crate::small_disk::fill;
 
 /// Small segments, because a full disk is detected when the next segment is needed.
-const SETTINGS: [&str; 4] =
-    ["preAllocSize=256", "snapCount=100000", "tickTime=500", "maxSessionTimeout=30000"];
+const SETTINGS: &str = "preAllocSize=256\nsnapCount=100000\ntickTime=500";
 const VALUE: [u8; 10_000] = [b'x'; 10_000];
+
+/// Returns `None` if the test is skipped.
+fn form() -> Option<Ensemble> {
+    let mut ensemble = Ensemble::on_small_disks(3)?;
+    ensemble.form(&[1, 2, 3], &format!("{SETTINGS}\n{HTTP}"));
+    Some(ensemble)
+}
 
 /// Writes until `enough` returns true, and returns the final version. Every write must succeed.
 async fn write_until(client: &Client, mut enough: impl FnMut() -> bool) -> i32 {
@@ -30,40 +34,37 @@ async fn write_until(client: &Client, mut enough: impl FnMut() -> bool) -> i32 {
 
 /// Writes more, frees space on the server at `full`, and checks that it accepts writes and has the same data as the
 /// others.
-async fn write_and_free_space(ensemble: &Ensemble, full: usize, client: Client) {
+async fn write_and_free_space(ensemble: &Ensemble, full: u8, client: Client) {
     let mut left = 100;
     let version = write_until(&client, || {
         left -= 1;
         left == 0
     })
     .await;
-    std::fs::remove_file(ensemble.servers[full].ballast()).unwrap();
-    ensemble.servers[full].wait_for_log("has space again");
+    std::fs::remove_file(ensemble.ballast(full)).unwrap();
+    ensemble.wait_for_log(full, "has space again");
     ensemble.wait_until_all_serve();
-    let back = ensemble.servers[full].client().await;
+    let back = ensemble.client(full).await;
     back.sync("/").await.unwrap();
     assert_eq!(back.exists("/kept", false).await.unwrap().unwrap().version, version);
     back.set_data("/kept", b"", version).await.unwrap();
     client.close().await.unwrap();
     back.close().await.unwrap();
-    compare(&ensemble.servers).await;
+    compare(&ensemble).await;
 }
 
 #[test]
 fn a_leader_without_space_hands_over_without_affecting_other_clients() {
-    let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
-        eprintln!("SKIPPED: {NOT_ALLOWED}");
-        return;
-    };
+    let Some(ensemble) = form() else { return };
     let full = ensemble.wait_until_all_serve();
-    let other = (full + 1) % 3;
+    let other = full % 3 + 1;
     block_on(async {
-        let client = ensemble.servers[other].client().await;
+        let client = ensemble.client(other).await;
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
-        fill(&ensemble.servers[full].ballast());
-        let hands_over = || ensemble.servers[full].log().contains("transferring leadership");
+        fill(&ensemble.ballast(full));
+        let hands_over = || ensemble.log(full).contains("transferring leadership");
         let version = write_until(&client, hands_over).await;
-        ensemble.servers[full].wait_for_log("the disk of dataLogDir is full: writes are refused");
+        ensemble.wait_for_log(full, "the disk of dataLogDir is full: writes are refused");
 
         // The others elect a leader and continue.
         let started = client.exists("/kept", false).await.unwrap().unwrap().version;
@@ -74,19 +75,15 @@ fn a_leader_without_space_hands_over_without_affecting_other_clients() {
 
 #[test]
 fn a_follower_without_space_refuses_no_write_and_catches_up() {
-    let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
-        eprintln!("SKIPPED: {NOT_ALLOWED}");
-        return;
-    };
-    // Query the leader only once, because on a busy machine it may change.
+    let Some(ensemble) = form() else { return };
     let leader = ensemble.wait_until_all_serve();
-    let full = (leader + 1) % 3;
+    let full = leader % 3 + 1;
     block_on(async {
-        let client = ensemble.servers[leader].client().await;
+        let client = ensemble.client(leader).await;
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
-        let own = ensemble.servers[full].client().await;
-        fill(&ensemble.servers[full].ballast());
-        let is_full = || ensemble.servers[full].log().contains("is full: writes are refused");
+        let own = ensemble.client(full).await;
+        fill(&ensemble.ballast(full));
+        let is_full = || ensemble.log(full).contains("is full: writes are refused");
         write_until(&client, is_full).await;
         // The connection may close first, because the server sends its clients elsewhere.
         let written = own.create("/own", b"", &open_acl(), CreateMode::Persistent).await;
@@ -95,49 +92,36 @@ fn a_follower_without_space_refuses_no_write_and_catches_up() {
     });
 }
 
-/// The status line of a server's answer to `/readyz`.
-fn readiness(server: &Member) -> String {
-    let log = server.log();
-    let line = log.lines().find(|line| line.contains("admin HTTP server listening")).unwrap();
-    let mut stream = TcpStream::connect(line.rsplit_once("address=").unwrap().1).unwrap();
-    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
-    BufReader::new(stream).lines().next().unwrap().unwrap()
-}
-
 #[test]
 fn a_full_server_sends_its_clients_elsewhere_unless_all_are_full() {
-    let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
-        eprintln!("SKIPPED: {NOT_ALLOWED}");
-        return;
-    };
+    let Some(ensemble) = form() else { return };
     let leader = ensemble.wait_until_all_serve();
-    let full = &ensemble.servers[(leader + 1) % 3];
+    let full = leader % 3 + 1;
+    let readiness = |id| http::get(ensemble.http_address(id), "/readyz", "").unwrap().status;
     block_on(async {
-        let (client, own) = (ensemble.servers[leader].client().await, full.client().await);
+        let (client, own) = (ensemble.client(leader).await, ensemble.client(full).await);
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
-        ensemble.servers.iter().for_each(|server| fill(&server.ballast()));
+        (1..=3).for_each(|id| fill(&ensemble.ballast(id)));
         // Just over half of a segment: every server then needs the next one.
         for _ in 0..14 {
             let _ = client.set_data("/kept", &VALUE, -1).await;
         }
-        ensemble.servers.iter().for_each(|server| server.wait_for_log("is full: writes are refused"));
+        (1..=3).for_each(|id| ensemble.wait_for_log(id, "is full: writes are refused"));
         // The snapshots fail at once, and again after 5 s, which is longer than the delay before draining.
-        wait_for("a second snapshot", || full.log().matches("snapshot failed").count() >= 2);
+        wait_for("a second snapshot", || ensemble.log(full).matches("snapshot failed").count() >= 2);
         assert!(own.exists("/kept", false).await.unwrap().is_some());
-        wait_for("all to be ready", || {
-            ensemble.servers.iter().all(|server| readiness(server).contains("200"))
-        });
+        wait_for("all to be ready", || (1..=3).all(|id| readiness(id) == 200));
 
-        for server in ensemble.servers.iter().filter(|server| server.id != full.id) {
-            std::fs::remove_file(server.ballast()).unwrap();
+        for id in (1..=3).filter(|&id| id != full) {
+            std::fs::remove_file(ensemble.ballast(id)).unwrap();
         }
-        full.wait_for_log("clients are disconnected");
-        assert!(readiness(full).contains("503"));
+        ensemble.wait_for_log(full, "clients are disconnected");
+        assert_eq!(readiness(full), 503);
         assert!(own.exists("/kept", false).await.is_err());
         client.set_data("/kept", b"", -1).await.unwrap();
 
-        std::fs::remove_file(full.ballast()).unwrap();
-        wait_for("readiness", || readiness(full).contains("200"));
-        full.client().await.set_data("/kept", b"", -1).await.unwrap();
+        std::fs::remove_file(ensemble.ballast(full)).unwrap();
+        wait_for("readiness", || readiness(full) == 200);
+        ensemble.client(full).await.set_data("/kept", b"", -1).await.unwrap();
     });
 }

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{WAIT_TIMEOUT, command, run, text, wait_for};
+use crate::server::{command, run, text, wait_for};
 
 /// A running `ostler dev --json`, which restarts servers that exit. Its output goes to a file, and its servers exit
 /// with it.
@@ -74,12 +73,10 @@ impl Dev {
     fn wait_for_version(&self, version: u16) {
         let pairs = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
         let everywhere = BTreeMap::from(pairs.map(|pair| (pair, version)));
-        let started = Instant::now();
-        while self.versions() != everywhere {
-            let news = || fs::read_to_string(&self.news).unwrap();
-            assert!(started.elapsed() < WAIT_TIMEOUT, "not {version}: {:?}\n{}", self.versions(), news());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for(&format!("version {version} on all links"), || match self.versions() {
+            versions if versions == everywhere => Ok(()),
+            versions => Err((versions, fs::read_to_string(&self.news))),
+        });
     }
 
     /// Runs the benchmark, asserts that no guarantee was violated, and returns its totals.

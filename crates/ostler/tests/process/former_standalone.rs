@@ -2,7 +2,7 @@
 
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::{Ensemble, STEADY};
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, wait_for};
 
 const MEMBERS: [(u8, &str); 3] = [(1, "participant"), (2, "participant"), (3, "participant")];
@@ -22,7 +22,7 @@ fn run_standalone(ensemble: &mut Ensemble, id: u8, writes: bool) {
 }
 
 fn start_as_member(ensemble: &mut Ensemble, id: u8, has_reconfig: bool) {
-    ensemble.configure(id, &MEMBERS, &format!("{STEADY}\nreconfigEnabled={has_reconfig}"));
+    ensemble.configure(id, &MEMBERS, &format!("reconfigEnabled={has_reconfig}"));
     ensemble.start(id);
 }
 
@@ -85,12 +85,9 @@ fn servers_with_different_data_wait_for_the_operator_to_choose() {
 fn a_recovered_server_serves_alone_across_restarts_but_not_beside_its_copy() {
     let mut ensemble = Ensemble::new(3);
     run_standalone(&mut ensemble, 1, true);
-    let [data, copy] = [1, 2].map(|id| ensemble.server_dir(id).join("data"));
+    let data = ensemble.data_dir(1);
     assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
-    std::fs::create_dir_all(copy.join("ostler")).unwrap();
-    for file in std::fs::read_dir(data.join("ostler")).unwrap().map(Result::unwrap) {
-        std::fs::copy(file.path(), copy.join("ostler").join(file.file_name())).unwrap();
-    }
+    ensemble.back_up(1, &ensemble.data_dir(2));
     start_as_member(&mut ensemble, 1, true);
     wait_for("the marker", || data.join("ostler/only-member").exists());
     ensemble.stop(1);

@@ -1,6 +1,6 @@
 //! The event history of an ensemble whose servers are killed, frozen and restarted.
 
-use std::io::{Read, Write};
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use ostler_types::{CreateMode, open_acl};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::member_servers::Ensemble;
-use crate::server::{WAIT_TIMEOUT, block_on, wait_for};
+use crate::ensemble::Ensemble;
+use crate::http::{self, Response};
+use crate::server::{block_on, until, wait_for};
 
 const SUPER: &str = "Authorization: digest super:secret\r\n";
 /// Excludes the stalls and slow writes of a busy machine.
@@ -36,15 +37,11 @@ pub(crate) fn form(count: u8, with_http: &[u8], settings: &str) -> (Ensemble, Po
 /// Returns the body of a response, or null while the server is starting.
 pub(crate) fn get(http: &Ports, id: u8, target: &str, headers: &str) -> Value {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, http[usize::from(id) - 1]));
-    let Ok(mut stream) = TcpStream::connect(address) else { return Value::Null };
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
-    let request =
-        format!("GET /api/v1/{target} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    if head.starts_with("HTTP/1.1 503") { Value::Null } else { serde_json::from_str(body).unwrap() }
+    match http::get(address, &format!("/api/v1/{target}"), headers) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => Value::Null,
+        Ok(Response { status: 503, .. }) => Value::Null,
+        response => serde_json::from_str(&response.unwrap().body).unwrap(),
+    }
 }
 
 /// Returns events, newest first.
@@ -54,17 +51,10 @@ fn events(http: &Ports, id: u8, query: &str) -> Vec<Value> {
 
 /// Waits for an event that has `text` in its JSON, and returns the newest.
 pub(crate) fn wait_for_event(http: &Ports, id: u8, query: &str, text: &str) -> Value {
-    let (mut found, mut shown) = (None, Vec::new());
     wait_for(&format!("{text} in the events of server {id}"), || {
         let all = events(http, id, query);
-        found = all.iter().find(|event| event.to_string().contains(text)).cloned();
-        if all != shown {
-            println!("server {id}, {query}: {}", json!(all));
-            shown = all;
-        }
-        found.is_some()
-    });
-    found.unwrap()
+        all.iter().find(|event| event.to_string().contains(text)).cloned().ok_or(all)
+    })
 }
 
 #[test]
@@ -80,11 +70,9 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
         let values = of_leader["connections"].as_array().unwrap().iter().rev().cloned();
         Some((0..).map(|age| until_ms - age * 2_000).zip(values).collect::<Vec<_>>())
     };
-    let mut before = None;
-    wait_for("a point in the leader's chart", || {
+    let before = wait_for("a point in the leader's chart", || {
         let points = points(&get(&http, survivor, "history", "")).unwrap();
-        before = points.into_iter().find(|(_, value)| !value.is_null());
-        before.is_some()
+        points.into_iter().find(|(_, value)| !value.is_null())
     });
     wait_for_event(&http, survivor, "kind=server_started", &format!("Server {leader} started"));
 
@@ -101,15 +89,14 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
     });
 
     // One file of the history is lost too. The other servers supply its contents.
-    std::fs::write(ensemble.server_dir(leader).join("data/ostler/history"), "corrupt").unwrap();
+    std::fs::write(ensemble.data_dir(leader).join("ostler/history"), "corrupt").unwrap();
     ensemble.kill(survivor);
     (1..=3).for_each(|id| ensemble.start(id));
-    let mut all = Vec::new();
-    wait_for("equal histories without an ongoing event", || {
-        all = events(&http, 1, OUTAGES);
+    let all = wait_for("equal histories without an ongoing event", || {
+        let all = events(&http, 1, OUTAGES);
         let starts = all.iter().filter(|event| event["kind"] == "server_started").count();
         let is_over = starts == 6 && all.iter().all(|event| event["is_ongoing"].is_null());
-        is_over && [2, 3].iter().all(|&id| events(&http, id, OUTAGES) == all)
+        if is_over && [2, 3].iter().all(|&id| events(&http, id, OUTAGES) == all) { Ok(all) } else { Err(all) }
     });
     let count =
         |text: &str| all.iter().filter(|event| event["summary"].as_str().unwrap().contains(text)).count();
@@ -126,12 +113,12 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
     );
     assert!(count("became the leader") >= 1, "{all:#?}");
 
-    let (mut chart, down_ms) = (Vec::new(), crash["at_ms"].as_i64().unwrap());
-    wait_for("a point after the leader's restart", || {
-        chart = points(&get(&http, leader, "history", "")).unwrap();
-        chart.iter().any(|(at_ms, value)| *at_ms > down_ms + 2_000 && !value.is_null())
+    let down_ms = crash["at_ms"].as_i64().unwrap();
+    let chart = wait_for("a point after the leader's restart", || {
+        let chart = points(&get(&http, leader, "history", "")).unwrap();
+        chart.iter().any(|(at_ms, value)| *at_ms > down_ms + 2_000 && !value.is_null()).then_some(chart)
     });
-    assert!(chart.contains(&before.unwrap()), "{chart:?}");
+    assert!(chart.contains(&before), "{chart:?}");
     assert!(chart.iter().any(|(at_ms, value)| *at_ms > down_ms - 2_000 && value.is_null()), "{chart:?}");
 
     let first = get(&http, 1, "events?kind=server_started&limit=4", "");
@@ -143,10 +130,8 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
 #[test]
 fn servers_without_http_report_their_stalls_refusals_and_details() {
     let (ensemble, http) = form(3, &[1], "maxCnxns=5");
-    let mut page = Value::Null;
-    wait_for("the details of server 3", || {
-        page = get(&http, 1, "servers/3", "");
-        page["disks"].is_array()
+    let page = wait_for("the details of server 3", || {
+        Some(get(&http, 1, "servers/3", "")).filter(|page| page["disks"].is_array())
     });
     assert_eq!(
         (&page["member"]["id"], &page["disks"][1]["role"]),
@@ -208,15 +193,11 @@ fn recovery_follows_znodes_and_survives_a_restart() {
         one.and(other).unwrap();
         // The clients send heartbeats meanwhile.
         let wait = async |text: &str| {
-            let began = std::time::Instant::now();
-            loop {
-                let all = events(&http, 1, "kind=sessions_lost");
-                match &all[..] {
-                    [event] if event.to_string().contains(text) => return event.clone(),
-                    _ => assert!(began.elapsed() < WAIT_TIMEOUT, "{text}: {all:#?}"),
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+            until(text, async || match &events(&http, 1, "kind=sessions_lost")[..] {
+                [event] if event.to_string().contains(text) => Ok(event.clone()),
+                all => Err(all.to_vec()),
+            })
+            .await
         };
         let lost = wait("/workers lost 2 of 7 members; none is back.").await;
         assert_eq!(

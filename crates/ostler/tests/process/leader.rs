@@ -5,14 +5,11 @@ use std::process::Output;
 use ostler_client::connection::{Client, ConnectOptions};
 use serde_json::Value;
 
+use crate::ensemble::Ensemble;
 use crate::ensemble_disks::write;
 use crate::history::{form, get, wait_for_event};
 use crate::local_socket::{failed, succeeded};
-use crate::member_servers::{Ensemble, STEADY};
 use crate::server::{block_on, run, text, wait_for};
-
-/// A busy machine must not move the leader, or make a server too slow to take clients.
-const CALM: &str = "ostler.avoidBadLeader=false\nostler.slowRequestTime=1m";
 
 fn ostler(line: &str) -> Output {
     run(&line.split(' ').collect::<Vec<_>>())
@@ -32,8 +29,7 @@ fn wait_for_state(ensemble: &Ensemble, observer: u8, id: u8, state: &str) {
 
 #[test]
 fn an_administrator_moves_the_leader_and_clients_stay_connected() {
-    let (mut ensemble, http) =
-        form(3, &[1], &format!("{CALM}\n{STEADY}\nmaxSessionTimeout=30000\n4lw.commands.whitelist=*, rqld"));
+    let (mut ensemble, http) = form(3, &[1], "4lw.commands.whitelist=*, rqld");
     let old = ensemble.leader(&[1, 2, 3]);
     let (new, other) = (old % 3 + 1, (old + 1) % 3 + 1);
     block_on(async {
@@ -63,7 +59,7 @@ fn an_administrator_moves_the_leader_and_clients_stay_connected() {
 
 #[test]
 fn a_server_stays_drained_across_a_restart_and_the_last_one_cannot_be_drained() {
-    let (mut ensemble, http) = form(3, &[1], CALM);
+    let (mut ensemble, http) = form(3, &[1], "");
     for id in [1, 2] {
         wait_for("the drain", || on(&ensemble, 3, &format!("drain {id}")).status.success());
         wait_for_state(&ensemble, 3, id, "drained");
@@ -100,7 +96,7 @@ fn priorities_and_zones_come_from_each_servers_file() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
     for (id, priority, zone) in [(1, 0, "a"), (2, 1, "a"), (3, 7, "b")] {
-        let settings = format!("{CALM}\nostler.leaderPriority={priority}\nostler.availabilityZone={zone}");
+        let settings = format!("ostler.leaderPriority={priority}\nostler.availabilityZone={zone}");
         ensemble.configure(id, &members, &settings);
         ensemble.start(id);
     }

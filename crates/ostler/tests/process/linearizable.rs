@@ -3,7 +3,7 @@
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{WAIT_TIMEOUT, block_on};
 
 /// A write that one server has acknowledged is seen by the next linearizable read on any other.

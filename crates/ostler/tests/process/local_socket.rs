@@ -9,12 +9,13 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use ostler_testkit::skip::skip;
 use ostler_types::{CreateMode, open_acl};
 use rustix::process::geteuid;
 use serde_json::Value;
 
 use crate::content::files;
-use crate::member_servers::Ensemble;
+use crate::ensemble::{Ensemble, HTTP};
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
 const STRANGER: u32 = 65_533;
@@ -57,15 +58,21 @@ fn set_mode(path: &Path, mode: u32) {
     std::fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
+/// Calls `action` with the command `ostler` of another user, which needs root.
+pub fn as_stranger<T>(action: impl FnOnce(Command) -> T) -> T {
+    // That user may have no access to the program's directory.
+    let program = File::open(command().get_program()).unwrap();
+    let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
+    command.env_clear().uid(STRANGER).gid(STRANGER);
+    action(command)
+}
+
 /// Runs `ostler` as another user if the test runs as root.
 fn run_as_stranger(arguments: &[&str]) -> Output {
     if !geteuid().is_root() {
         return run(arguments);
     }
-    // That user may have no access to the program's directory.
-    let program = File::open(command().get_program()).unwrap();
-    let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
-    command.env_clear().uid(STRANGER).gid(STRANGER).args(arguments).output().unwrap()
+    as_stranger(|mut command| command.args(arguments).output().unwrap())
 }
 
 #[test]
@@ -110,11 +117,8 @@ fn the_owner_changes_the_members_and_restores_a_subtree() {
     let mut ensemble = Ensemble::new(3);
     ensemble
         .form(&[1, 2, 3], "standaloneEnabled=false\nenforce.auth.enabled=true\nenforce.auth.schemes=digest");
-    let (address, data, file) = (
-        ensemble.address(1).to_string(),
-        ensemble.server_dir(1).join("data"),
-        ensemble.server_dir(1).join("saved"),
-    );
+    let (address, data, file) =
+        (ensemble.address(1).to_string(), ensemble.data_dir(1), ensemble.server_dir(1).join("saved"));
     let (by_address, by_directory) = (["--server", &*address], ["--data-dir", data.to_str().unwrap()]);
     let shell = |arguments: &[&str]| run(&[&["shell"], &by_directory[..], arguments].concat());
     succeeded(shell(&["create", "/app", "kept", "digest:ann:x:r"]));
@@ -162,13 +166,14 @@ fn other_users_are_refused_with_the_reason_and_the_remedy() {
             }
         }
     }
-    if geteuid().is_root() {
-        wait_for_audit(dir.path(), &["operation=login", "uid 65533 does not own"]);
-        server.stop();
-        std::os::unix::fs::chown(&data, Some(STRANGER), None).unwrap();
-        let server = Server::start(dir.path(), "");
-        succeeded(run_as_stranger(&["session", "list", "--server", &server.address.to_string()]));
+    if !geteuid().is_root() {
+        return skip("only root can act as another user");
     }
+    wait_for_audit(dir.path(), &["operation=login", "uid 65533 does not own"]);
+    server.stop();
+    std::os::unix::fs::chown(&data, Some(STRANGER), None).unwrap();
+    let server = Server::start(dir.path(), "");
+    succeeded(run_as_stranger(&["session", "list", "--server", &server.address.to_string()]));
 }
 
 #[test]
@@ -208,7 +213,7 @@ fn a_data_directory_with_a_long_path_has_its_socket_elsewhere() {
 #[test]
 fn the_survivor_reports_events_and_sessions_without_a_quorum() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0");
+    ensemble.form(&[1, 2, 3], HTTP);
     let address = ensemble.address(2).to_string();
     let session = block_on(async { ensemble.client(2).await.session().id.to_string() });
     let both = format!("{},{address}", ensemble.address(1));
@@ -229,12 +234,9 @@ fn the_survivor_reports_events_and_sessions_without_a_quorum() {
     assert!(followed.any(|event| event["kind"] == "quorum_lost" && event["is_ongoing"] == true));
     assert!(succeeded(run(&["session", "list", "--server", &address])).contains(&session));
 
-    let log = ensemble.log(2);
-    let http =
-        log.lines().find_map(|line| line.split_once("admin HTTP server listening")?.1.split_once("address="));
-    let (http, auth_file) = (http.unwrap().1.trim(), ensemble.auth_file());
+    let (http, auth_file) = (ensemble.http_address(2).to_string(), ensemble.auth_file());
     let login = ["--auth-file", auth_file.to_str().unwrap()];
-    let remote = succeeded(events(&[&login[..], &["--server", http, "--json", "--limit", "1"]].concat()));
+    let remote = succeeded(events(&[&login[..], &["--server", &http, "--json", "--limit", "1"]].concat()));
     let remote: Value = serde_json::from_str(&remote).unwrap();
     assert_eq!(
         (remote["events"].as_array().unwrap().len(), remote["next"].is_string()),

@@ -2,7 +2,7 @@
 
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on, run, text};
 
 /// Runs a command that must fail. Returns its message.
@@ -110,7 +110,7 @@ fn a_new_ensemble_logs_the_missing_server_and_can_bootstrap_without_it() {
         assert_eq!(status.status.code(), Some(1));
     }
     // The marker file goes to the highest server, and the lowest one bootstraps.
-    let word = |id| ensemble.server_dir(id).join("data/new-ensemble");
+    let word = |id| ensemble.data_dir(id).join("new-ensemble");
     std::fs::write(word(2), "").unwrap();
     for id in [1, 2] {
         ensemble.wait_for_mode(id, &["leader", "follower"]);
@@ -122,7 +122,7 @@ fn a_new_ensemble_logs_the_missing_server_and_can_bootstrap_without_it() {
     });
     ensemble.configure(3, &members, "");
     ensemble.start(3);
-    ensemble.wait_for_mode(3, &["leader", "follower"]);
+    ensemble.wait_until_all_vote();
     // The third server votes, so it forms a quorum with one other.
     ensemble.kill(1);
     ensemble.leader(&[2, 3]);
@@ -136,7 +136,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
     // These two exit when they first write data.
-    let obstacle = |ensemble: &Ensemble, id| ensemble.server_dir(id).join("data/ostler/identity.tmp");
+    let obstacle = |ensemble: &Ensemble, id| ensemble.data_dir(id).join("ostler/identity.tmp");
     for id in [2, 3] {
         ensemble.configure(id, &members, "");
         ensemble.start(id);
@@ -152,7 +152,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     assert!(ensemble.log(1).contains("bootstrapped a cluster"));
     ensemble.kill(1);
 
-    std::fs::write(ensemble.server_dir(2).join("data/new-ensemble"), "").unwrap();
+    std::fs::write(ensemble.data_dir(2).join("new-ensemble"), "").unwrap();
     for id in [2, 3] {
         ensemble.start(id);
     }
@@ -164,7 +164,7 @@ fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     ensemble.start(1);
     assert_eq!(ensemble.wait_for_exit(1), Some(1), "a restart fixes this failure");
     ensemble.start(1);
-    ensemble.wait_for_mode(1, &["leader", "follower"]);
+    ensemble.wait_for_mode(1, &["follower"]);
     block_on(async {
         let client = ensemble.client(1).await;
         client.sync("/").await.unwrap();

@@ -6,11 +6,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ostler_client::connection::{Client, Error};
+use ostler_testkit::skip::skip;
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
 static VALUE: [u8; 200_000] = [b'x'; 200_000];
@@ -35,14 +36,14 @@ fn without_memory_creates_are_refused_until_deletes_free_some() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "memoryLimit=160M\ntickTime=500");
     block_on(async {
-        let (client, _events) = server.connect(10_000, None).await;
+        let (client, _events) = server.connect(30_000, None).await;
         let count = fill(&client).await;
         assert!(count > 100, "only {count} znodes of 200 kB fit into 160 MiB");
         assert!(server.resident_bytes() < 160 << 20);
         server.wait_for_log("memory is short");
 
         // Other requests are still served, also for new sessions.
-        let (other, _events) = server.connect(10_000, None).await;
+        let (other, _events) = server.connect(30_000, None).await;
         let (data, stat) = other.get_data("/n-0", true).await.unwrap();
         assert_eq!(data.as_deref(), Some(&VALUE[..]));
         other.set_data("/n-0", &VALUE[1..], stat.version).await.unwrap();
@@ -80,7 +81,7 @@ fn the_server_with_the_least_memory_decides_for_all() {
         ensemble.wait_for_mode(id, &["leader", "follower"]);
     }
     block_on(async {
-        let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
+        let client = ensemble.client(1).await;
         let count = fill(&client).await;
         assert!(count > 50, "only {count}");
         wait_for("the reason", || {
@@ -114,7 +115,7 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
         ensemble.wait_for_mode(id, &["leader", "follower"]);
     }
     block_on(async {
-        let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
+        let client = ensemble.client(1).await;
         for number in 0..ZNODES {
             // The allocator may release memory with a delay.
             while let Err(error) = create(&client, number).await {
@@ -125,7 +126,7 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
         ensemble.stop(3);
         // 240 MB. A follower that is up to 160 MiB behind catches up from the leader's log.
         let changed = [b'y'; VALUE.len()];
-        let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
+        let client = ensemble.client(1).await;
         for number in (0..ZNODES).cycle().take(4 * ZNODES) {
             client.set_data(&format!("/n-{number}"), &changed, -1).await.unwrap();
         }
@@ -133,7 +134,7 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
         ensemble.start(3);
         ensemble.wait_for_log(3, "restarting from the snapshot");
         ensemble.wait_for_mode(3, &["follower", "leader"]);
-        let (client, _events) = Client::connect(ensemble.address(3), &Default::default()).await.unwrap();
+        let client = ensemble.client(3).await;
         for number in [0, ZNODES - 1] {
             let (data, _) = client.get_data(&format!("/n-{number}"), false).await.unwrap();
             assert_eq!(data.as_deref(), Some(&changed[..]));
@@ -146,7 +147,15 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
 struct Container(PathBuf);
 
 impl Container {
-    /// Returns `None` if this user or machine cannot create a cgroup.
+    /// Returns `None` if the test must be skipped.
+    fn or_skip(limit: u64) -> Option<Container> {
+        let container = Container::new(limit);
+        if container.is_none() {
+            skip("this user may not create a control group for memory");
+        }
+        container
+    }
+
     fn new(limit: u64) -> Option<Container> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let name = format!("ostler-test-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
@@ -215,10 +224,7 @@ fn a_container_of_64_mib_serves_100_000_znodes_and_1_000_sessions() {
     const ZNODES: usize = 100_000;
     const SESSIONS: usize = 1_000;
     ostler_server::raise_descriptor_limit();
-    let Some(container) = Container::new(64 << 20) else {
-        eprintln!("skipped: this user may not make a control group for memory");
-        return;
-    };
+    let Some(container) = Container::or_skip(64 << 20) else { return };
     let dir = tempfile::tempdir().unwrap();
     // Use the default segment size, at which a start could exceed the memory limit.
     let config = write_config(dir.path(), "preAllocSize=65536\ntickTime=10000");
@@ -278,10 +284,7 @@ async fn fill_with_small(client: &Client, first: usize, bytes: usize, mode: Crea
 
 #[test]
 fn a_session_whose_ephemerals_fill_the_container_can_end_and_that_can_be_replayed() {
-    let Some(container) = Container::new(48 << 20) else {
-        eprintln!("skipped: this user may not make a control group for memory");
-        return;
-    };
+    let Some(container) = Container::or_skip(48 << 20) else { return };
     let dir = tempfile::tempdir().unwrap();
     let config = write_config(dir.path(), "tickTime=10000");
     let server = container.start(&config);
@@ -303,10 +306,7 @@ fn a_session_whose_ephemerals_fill_the_container_can_end_and_that_can_be_replaye
 
 #[test]
 fn memory_that_deletes_free_after_a_restart_is_used_again() {
-    let Some(container) = Container::new(48 << 20) else {
-        eprintln!("skipped: this user may not make a control group for memory");
-        return;
-    };
+    let Some(container) = Container::or_skip(48 << 20) else { return };
     let dir = tempfile::tempdir().unwrap();
     let config = write_config(dir.path(), "tickTime=10000");
     let server = container.start(&config);

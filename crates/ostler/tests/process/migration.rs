@@ -8,7 +8,7 @@ use ostler_client::connection::{Client, ConnectError, ConnectOptions, Session};
 use ostler_types::{CreateMode, SessionId, open_acl};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on, run, text};
 
 const FENCE: &str = "log.7fffffffffffffff";
@@ -49,7 +49,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
     for (id, _) in members {
         ensemble.configure(id, &members, "");
     }
-    let data = ensemble.server_dir(1).join("data");
+    let data = ensemble.data_dir(1);
     let report = json(&migrate("import-zookeeper", &stopped_zookeeper(), &data, &["--json"]));
     assert_eq!((&report["tree_digest_matches"], &report["sessions"]), (&true.into(), &4.into()));
     let check = json(&run(&["check", data.to_str().unwrap(), "--json"]));
@@ -59,7 +59,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
     ensemble.wait_for_mode(1, &["leader"]);
     ensemble.start(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
-    ensemble.wait_for_mode(2, &["leader", "follower"]);
+    ensemble.wait_for_mode(2, &["follower"]);
     block_on(async {
         let client = ensemble.client(2).await;
         client.sync("/").await.unwrap();
@@ -95,7 +95,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     let volumes = [(1, "old"), (2, "killed"), (3, "stopped")];
     for (id, name) in volumes {
         ensemble.configure(id, &members, "takeOverZooKeeper=true");
-        let theirs = ensemble.server_dir(id).join("data/version-2");
+        let theirs = ensemble.data_dir(id).join("version-2");
         std::fs::create_dir(&theirs).unwrap();
         for file in std::fs::read_dir(stopped_zookeeper().join("..").join(name).join("version-2")).unwrap() {
             let file = file.unwrap();
@@ -103,7 +103,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
         }
     }
     let files = |ensemble: &Ensemble, id| {
-        let dir = ensemble.server_dir(id).join("data/version-2");
+        let dir = ensemble.data_dir(id).join("version-2");
         let read = |path: PathBuf| (path.clone(), std::fs::read(path).unwrap());
         let mut files: Vec<_> =
             std::fs::read_dir(dir).unwrap().map(|entry| read(entry.unwrap().path())).collect();
@@ -134,7 +134,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     check(&ensemble);
     assert_eq!([1, 2, 3].map(|id| files(&ensemble, id)), before, "the old files are as they were");
     for id in [1, 2, 3] {
-        assert!(ensemble.server_dir(id).join("data/version-2").join(FENCE).exists(), "server {id}");
+        assert!(ensemble.data_dir(id).join("version-2").join(FENCE).exists(), "server {id}");
     }
 
     // Ostler's data now takes precedence, and a lost disk does not revive ZooKeeper's data.
@@ -187,7 +187,7 @@ fn an_export_to_zookeeper_requires_a_stopped_server() {
 fn an_export_from_a_member_is_proven_by_a_majority_or_says_that_it_is_not() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
-    let [one, two, three] = [1, 2, 3].map(|id| ensemble.server_dir(id).join("data"));
+    let [one, two, three] = [1, 2, 3].map(|id| ensemble.data_dir(id));
     let out = tempfile::tempdir().unwrap();
     let export = |from: &Path, more: &[&str]| {
         let into = tempfile::tempdir().unwrap();

@@ -11,7 +11,7 @@ use ostler_server::past::Utc;
 use ostler_types::{Acl, CreateMode, Perms, open_acl};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
@@ -113,11 +113,10 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
         deleted.unwrap();
         (before, Utc(at).to_string(), at_load)
     });
-    wait_for("the deletion in the backup", || {
-        let shown = show(&[]);
-        shown.status.code() == Some(1) && text(&shown.stdout).contains("\"last_seen\"")
+    let seen = wait_for("the deletion in the backup", || {
+        Some(show(&[]))
+            .filter(|shown| shown.status.code() == Some(1) && text(&shown.stdout).contains("\"last_seen\""))
     });
-    let seen = show(&[]);
     let seen: Value = serde_json::from_slice(&seen.stdout).unwrap();
     let before_deletion = seen["last_seen"]["before_deletion"]["zxid"].as_str().unwrap();
     let at = ["--at", &at];
@@ -152,7 +151,7 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
     });
 
     let new = Ensemble::new(1);
-    let data = new.server_dir(1).join("data");
+    let data = new.data_dir(1);
     let into = ["--into", data.to_str().unwrap(), "--json"];
     json(&run(&[&["snapshot", "restore", path], &at[..], &into].concat()));
     new.configure(1, &[(1, "participant")], "extendedTypesEnabled=true");
@@ -167,9 +166,7 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
 
 #[test]
 fn a_single_snapshot_restores_changes_and_reports_conflicts() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "extendedTypesEnabled=true");
-    ensemble.start(1);
+    let ensemble = Ensemble::single("extendedTypesEnabled=true");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup.snap");
     let (server, auth) = (ensemble.address(1).to_string(), ensemble.auth_file());

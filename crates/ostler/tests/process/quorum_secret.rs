@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, wait_for};
 
 fn file(ensemble: &Ensemble, id: u8) -> PathBuf {
-    ensemble.server_dir(id).join("data/ostler/quorum-secret")
+    ensemble.data_dir(id).join("ostler/quorum-secret")
 }
 
 /// Returns the secret that a server has stored.
@@ -32,7 +32,7 @@ fn replaced_and_added_servers_receive_the_secret() {
     ensemble.kill(3);
     ensemble.wipe(3);
     ensemble.start(3);
-    ensemble.wait_for_mode(3, &["leader", "follower"]);
+    ensemble.wait_until_all_vote();
     assert_eq!(secret(&ensemble, 3), first);
     ensemble.configure(4, &[1, 2, 3, 4].map(|id| (id, "participant")), "");
     ensemble.start(4);

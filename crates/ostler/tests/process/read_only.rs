@@ -4,13 +4,13 @@ use ostler_client::connection::{ConnectOptions, Error};
 use ostler_client::{Options, State, Version};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::{Ensemble, FAST_ELECTIONS};
 use crate::server::block_on;
 
 #[test]
 fn reads_are_served_without_a_majority_until_there_is_one_again() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "readonlymode.enabled=true");
+    ensemble.form(&[1, 2, 3], &format!("readonlymode.enabled=true\n{FAST_ELECTIONS}"));
     block_on(async {
         let before = ensemble.client(1).await;
         before.create("/n", b"v", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -46,7 +46,7 @@ fn reads_are_served_without_a_majority_until_there_is_one_again() {
 #[test]
 fn a_client_that_was_connected_reads_on_in_its_own_session() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "readonlymode.enabled=true");
+    ensemble.form(&[1, 2, 3], &format!("readonlymode.enabled=true\n{FAST_ELECTIONS}"));
     block_on(async {
         let servers = ensemble.address(1).to_string();
         let client = Options::new().read_only(true).connect(&servers).await.unwrap();

@@ -7,8 +7,8 @@ use std::time::Duration;
 use ostler_client::connection::{Client, ConnectOptions};
 use serde_json::Value;
 
-use crate::member_servers::{Ensemble, STEADY};
-use crate::server::{block_on, command, text};
+use crate::ensemble::Ensemble;
+use crate::server::{block_on, command, text, until};
 
 const IDS: [u8; 3] = [1, 2, 3];
 
@@ -54,7 +54,7 @@ fn reconnect_to(next: SocketAddr, mut client: Client) {
 #[test]
 fn clients_are_spread_over_the_client_ports_and_through_the_local_socket() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&IDS, &format!("{STEADY}\nostler.admins=ip:127.0.0.1"));
+    ensemble.form(&IDS, "ostler.admins=ip:127.0.0.1");
     let (address, auth_file) = (ensemble.address(2).to_string(), ensemble.auth_file());
     let remote = [&address, "--auth-file", auth_file.to_str().unwrap()];
     let admin_file = ensemble.server_dir(1).join("admin");
@@ -69,14 +69,11 @@ fn clients_are_spread_over_the_client_ports_and_through_the_local_socket() {
         };
         add_clients(&[2, 2, 3, 3, 1]).await;
         let dry_run = [&remote[..], &["--dry-run"]].concat();
-        let mut plan = report(&dry_run).await.1;
         // The server records the kind of a client with its next report of heartbeats.
-        for _ in 0..1_000 {
-            if column(&plan, "clickhouse") == [1, 0, 0] {
-                break;
-            }
-            plan = report(&dry_run).await.1;
-        }
+        let plan = until("the kind of the first client", async || {
+            Some(report(&dry_run).await.1).filter(|plan| column(plan, "clickhouse") == [1, 0, 0])
+        })
+        .await;
         assert_eq!([column(&plan, "clickhouse"), column(&plan, "excess")], [[1, 0, 0], [4, 0, 0]], "{plan}");
         assert_refused(&remote, "pass --yes").await;
         assert_refused(
@@ -105,7 +102,7 @@ fn clients_are_spread_over_the_client_ports_and_through_the_local_socket() {
 #[test]
 fn clients_that_know_one_server_end_the_command_with_a_failure() {
     let mut ensemble = Ensemble::new(2);
-    ensemble.form(&IDS[..2], STEADY);
+    ensemble.form(&IDS[..2], "");
     block_on(async {
         for _ in 0..2 {
             reconnect_to(ensemble.address(1), ensemble.connect(1, options()).await);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, wait_for};
 
 async fn create(client: &Client, path: &str) {
@@ -41,7 +41,9 @@ impl Load {
                 });
             }
         });
-        Load { stop, written, thread }
+        let load = Load { stop, written, thread };
+        load.wait_for_progress();
+        load
     }
 
     /// Waits until more writes are acknowledged.
@@ -106,7 +108,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
 
     // The removed server rejoins with its existing data.
     assert!(ensemble.add(stays, leader, "participant").unwrap().contains(&leader));
-    ensemble.wait_for_mode(leader, &["leader", "follower"]);
+    ensemble.wait_for_mode(leader, &["follower"]);
     block_on(async { create(&ensemble.client(leader).await, "/back").await });
 }
 
@@ -160,17 +162,18 @@ fn a_dead_server_is_replaced_under_its_id_and_under_another() {
     ensemble.wipe(3);
     ensemble.configure(3, &[(1, "participant"), (2, "participant"), (3, "participant")], "");
     ensemble.start(3);
-    ensemble.wait_for_mode(3, &["leader", "follower"]);
+    ensemble.wait_for_mode(3, &["follower"]);
     block_on(async {
         assert!(ensemble.client(3).await.exists("/kept", false).await.unwrap().is_some());
     });
+    ensemble.wait_until_all_vote();
 
     ensemble.kill(3);
     ensemble.configure(4, &[(1, "participant"), (2, "participant"), (4, "participant")], "");
     ensemble.start(4);
     let members = ensemble.reconfig(1, &["--remove", "3", "--add", &ensemble.member(4, "participant")]);
     assert_eq!(members.unwrap(), [1, 2, 4]);
-    ensemble.wait_for_mode(4, &["leader", "follower"]);
+    ensemble.wait_for_mode(4, &["follower"]);
     block_on(async {
         assert!(ensemble.client(4).await.exists("/kept", false).await.unwrap().is_some());
     });
@@ -214,7 +217,7 @@ fn an_ensemble_grows_and_shrinks_under_load() {
     let members = ensemble.reconfig(2, &["--add", &both[0], "--add", &both[1]]).unwrap();
     assert_eq!(members, [1, 2, 3, 4, 5]);
     load.wait_for_progress();
-    ensemble.wait_for_mode(5, &["leader", "follower"]);
+    ensemble.wait_for_mode(5, &["follower"]);
     let other = Load::start(&ensemble, 5, "other");
     other.end();
     load.wait_for_progress();

@@ -3,7 +3,7 @@
 use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text};
 
 fn recover(data: &str, more: &[&str]) -> std::process::Output {
@@ -20,7 +20,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         client.session().clone()
     });
-    let directory = ensemble.server_dir(1).join("data");
+    let directory = ensemble.data_dir(1);
     let data = directory.to_str().unwrap().to_owned();
     let refused = recover(&data, &["--yes-i-know"]);
     assert_eq!(refused.status.code(), Some(3));
@@ -55,7 +55,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     ensemble.start(3);
     ensemble.start(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
-    ensemble.wait_for_mode(2, &["leader", "follower"]);
+    ensemble.wait_for_mode(2, &["follower"]);
     ensemble.wait_for_log(3, "belongs to cluster");
     assert_eq!(ensemble.mode(3), None);
 }

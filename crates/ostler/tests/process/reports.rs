@@ -1,12 +1,10 @@
 //! Four-letter words of an ensemble's servers, with ZooKeeper's names.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-
 use ostler_client::connection::ConnectOptions;
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::{Ensemble, STEADY};
+use crate::ensemble::Ensemble;
+use crate::http;
 use crate::server::{block_on, wait_for};
 
 fn figure(ensemble: &Ensemble, id: u8, key: &str) -> Option<String> {
@@ -22,7 +20,7 @@ fn number(ensemble: &Ensemble, id: u8, key: &str) -> i64 {
 #[test]
 fn a_leader_and_a_follower_show_zookeepers_metrics() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], STEADY);
+    ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.leader(&[1, 2, 3]);
     let follower = 1 + leader % 3;
     block_on(async {
@@ -58,7 +56,7 @@ fn a_leader_and_a_follower_show_zookeepers_metrics() {
 #[test]
 fn an_emptied_follower_is_synced_only_when_the_other_one_can_be_stopped() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], STEADY);
+    ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.leader(&[1, 2, 3]);
     let (emptied, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
     ensemble.stop(emptied);
@@ -77,7 +75,7 @@ fn an_emptied_follower_is_synced_only_when_the_other_one_can_be_stopped() {
 #[test]
 fn a_leader_counts_syncs_and_sessions_that_resume_elsewhere() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], STEADY);
+    ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.leader(&[1, 2, 3]);
     let follower = 1 + leader % 3;
     ensemble.stop(follower);
@@ -111,16 +109,8 @@ fn a_member_without_a_majority_is_not_called_standalone() {
     ensemble.wait_for_mode(1, &["leader", "follower"]);
     ensemble.kill(2);
     ensemble.kill(3);
-    let metrics = ensemble.spare_address(1);
-    let scrape = || -> std::io::Result<String> {
-        let mut stream = TcpStream::connect(metrics)?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text)?;
-        Ok(text)
-    };
     wait_for("the metrics", || {
-        let text = scrape().unwrap_or_default();
+        let text = http::get(ensemble.spare_address(1), "/metrics", "").unwrap().body;
         assert!(!text.contains("server_state=\"standalone\""), "{text}");
         text.contains("ostler_server_state{server_state=\"looking\"} 1")
     });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ostler_client::connection::Client;
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text};
 
 /// Opens a session, writes, closes it, and returns its id.

@@ -7,8 +7,8 @@ use std::time::Instant;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::ensemble::Ensemble;
 use crate::local_socket::{Killed, succeeded};
-use crate::member_servers::Ensemble;
 use crate::server::{Server, WAIT_TIMEOUT, command, run, text, write_config};
 
 struct Manager {

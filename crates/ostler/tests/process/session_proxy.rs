@@ -4,21 +4,21 @@ mod bad_input;
 mod exits;
 mod identities;
 mod limits;
-mod lossy_link;
+mod lossy_setup;
 mod lost_replies;
 mod outages;
 mod placement;
 mod reloads;
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::Command;
 
 use ostler_client::connection::{Client, Event};
 use ostler_types::{CreateMode, open_acl};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
+use crate::http::{self, Response};
 use crate::server::{Server, command, wait_for};
 
 /// A proxy process.
@@ -57,13 +57,13 @@ impl SessionProxy {
         wait_for("the servers of the proxy", || self.metric("servers{state=\"serving\"}") == serving as u64);
     }
 
-    pub fn get(&self, path: &str) -> String {
-        ask(self.http, format!("GET {path} HTTP/1.1\r\nHost: proxy\r\n\r\n").as_bytes())
+    pub fn get(&self, path: &str) -> Response {
+        http::get(self.http, path, "").unwrap()
     }
 
     /// The sum of the series whose name starts with `prefix`.
     pub fn metric(&self, prefix: &str) -> u64 {
-        let text = self.get("/metrics");
+        let text = self.get("/metrics").body;
         let series = text.lines().filter(|line| line.starts_with(&format!("ostler_proxy_{prefix}")));
         series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     }
@@ -85,15 +85,6 @@ impl Drop for SessionProxy {
     }
 }
 
-/// Sends bytes, closes the output, and returns the response.
-fn ask(address: SocketAddr, request: &[u8]) -> String {
-    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), Vec::new());
-    stream.write_all(request).unwrap();
-    // The peer may have reset the connection.
-    let _ = stream.shutdown(std::net::Shutdown::Write).and_then(|()| stream.read_to_end(&mut response));
-    String::from_utf8_lossy(&response).into_owned()
-}
-
 fn three_servers(settings: &str) -> (Ensemble, Vec<SocketAddr>) {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], settings);
@@ -103,12 +94,10 @@ fn three_servers(settings: &str) -> (Ensemble, Vec<SocketAddr>) {
 
 /// Returns the server among `ids` that has the client's session.
 fn server_of(client: &Client, ensemble: &Ensemble, ids: &[u8]) -> u8 {
-    let (session, mut found) = (format!("sid={},", client.session().id), None);
+    let session = format!("sid={},", client.session().id);
     wait_for("the session's server", || {
-        found = ids.iter().copied().find(|&id| ensemble.word(id, "cons").contains(&session));
-        found.is_some()
-    });
-    found.unwrap()
+        ids.iter().copied().find(|&id| ensemble.word(id, "cons").contains(&session))
+    })
 }
 
 async fn create(client: &Client, path: &str) {

@@ -7,7 +7,7 @@ use ostler_types::{CreateMode, ErrorCode, SessionId, open_acl};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::{Ensemble, FAST_ELECTIONS};
 use crate::server::{block_on, run, text, wait_for};
 
 /// Timeout of sessions that should expire.
@@ -29,10 +29,8 @@ fn explain(ensemble: &Ensemble, through: u8, session: SessionId) -> Value {
 
 /// Waits until the session is over, and checks the reported cause.
 fn wait_for_cause(ensemble: &Ensemble, through: u8, session: SessionId, expected: &str) -> Value {
-    let mut told = Value::Null;
-    wait_for(&format!("the end of {session}"), || {
-        told = explain(ensemble, through, session);
-        told["life"]["state"] == "ended"
+    let told = wait_for(&format!("the end of {session}"), || {
+        Some(explain(ensemble, through, session)).filter(|told| told["life"]["state"] == "ended")
     });
     let cause = &told["diagnosis"]["cause"];
     // On a very busy machine the servers really do stall.
@@ -50,9 +48,7 @@ async fn connect(ensemble: &Ensemble, server: u8, timeout: Duration, resume: Opt
 
 #[test]
 fn every_cause_is_distinguished() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], SETTINGS);
-    ensemble.start(1);
+    let mut ensemble = Ensemble::single(&format!("{SETTINGS}\nmaxSessionTimeout=10000"));
     let (server, auth_file) = (ensemble.address(1).to_string(), ensemble.auth_file());
     let admin_file = ensemble.server_dir(1).join("admin");
     std::fs::write(&admin_file, "admin:secret").unwrap();
@@ -97,10 +93,9 @@ fn every_cause_is_distinguished() {
         let too_large = moved.create("/large", &vec![0; 2 << 20], &open_acl(), CreateMode::Persistent).await;
         assert_eq!(too_large.unwrap_err().code(), Some(ErrorCode::BadArguments));
         let moved = connect(&ensemble, 1, LONG, Some(moved.session().clone())).await;
-        let mut told = Value::Null;
-        wait_for("the record of the first connection's end", || {
-            told = explain(&ensemble, 1, moved.session().id);
-            !told["life"]["connections"][0]["end"].is_null()
+        let told = wait_for("the record of the first connection's end", || {
+            Some(explain(&ensemble, 1, moved.session().id))
+                .filter(|told| !told["life"]["connections"][0]["end"].is_null())
         });
         assert_eq!((&told["life"]["state"], &told["diagnosis"]["cause"]), (&"live".into(), &"alive".into()));
         let connections = &told["life"]["connections"];
@@ -135,14 +130,10 @@ fn every_cause_is_distinguished() {
 
 #[test]
 fn a_rejected_reply_and_a_contested_session_are_named() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "ostler.admins=ip:127.0.0.1");
-    ensemble.start(1);
+    let ensemble = Ensemble::single("ostler.admins=ip:127.0.0.1");
     let diagnosis = |session: &Session, expected: &str| {
-        let mut told = Value::Null;
-        wait_for(expected, || {
-            told = explain(&ensemble, 1, session.id);
-            told["diagnosis"]["cause"] == expected
+        let told = wait_for(expected, || {
+            Some(explain(&ensemble, 1, session.id)).filter(|told| told["diagnosis"]["cause"] == expected)
         });
         told["diagnosis"]["explanation"].as_str().unwrap().to_owned()
     };
@@ -177,9 +168,7 @@ fn a_rejected_reply_and_a_contested_session_are_named() {
 
 #[test]
 fn the_shell_queries_sessions_with_its_own_identity() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "tickTime=500");
-    ensemble.start(1);
+    let ensemble = Ensemble::single("tickTime=500");
     let (server, auth_file) = (ensemble.address(1).to_string(), ensemble.auth_file());
     block_on(async {
         let client = connect(&ensemble, 1, LONG, None).await;
@@ -249,7 +238,7 @@ fn the_records_of_all_servers_merge_into_one_session_history() {
 #[test]
 fn stalls_and_partitions_are_reported_as_causes() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], SETTINGS);
+    ensemble.form(&[1, 2, 3], &format!("{SETTINGS}\n{FAST_ELECTIONS}"));
     block_on(async {
         let stalled = connect(&ensemble, 1, SHORT, None).await;
         ensemble.signal(1, Signal::STOP);

@@ -9,9 +9,9 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm};
 use serde_json::Value;
 
+use crate::ensemble::Ensemble;
 use crate::local_socket::{failed, succeeded};
-use crate::member_servers::Ensemble;
-use crate::server::{WAIT_TIMEOUT, block_on, run};
+use crate::server::{block_on, run, until};
 
 /// Returns the arguments that select a server's local socket, and its client port.
 fn ways(ensemble: &Ensemble, id: u8) -> [Vec<String>; 2] {
@@ -91,9 +91,7 @@ fn sessions_are_found_by_znode_address_and_time() {
 
 #[test]
 fn a_leak_of_watches_is_named_and_a_cache_is_not() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "");
-    ensemble.start(1);
+    let ensemble = Ensemble::single("");
     block_on(async {
         // Watches are counted once per quarter of the timeout.
         let options =
@@ -115,15 +113,11 @@ fn a_leak_of_watches_is_named_and_a_cache_is_not() {
             assert!(cache.exists(path, true).await.unwrap().is_some());
             assert!(leaker.exists(&format!("{path}/reply"), true).await.unwrap().is_none());
         }
-        let (ways, began) = (ways(&ensemble, 1), std::time::Instant::now());
+        let ways = ways(&ensemble, 1);
         let counted = |list: Value| {
             list["sessions"].as_array().unwrap().iter().filter(|row| row["watches"] == 1_200).count()
         };
-        while counted(json(&ways[0], &["list"])) < 2 {
-            assert!(began.elapsed() < WAIT_TIMEOUT, "timed out waiting for the count of watches");
-            // This also lets the clients send heartbeats.
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+        until("the count of watches", async || counted(json(&ways[0], &["list"])) >= 2).await;
         let id = leaker.session().id.to_string();
         for way in &ways {
             for (arguments, expected) in [

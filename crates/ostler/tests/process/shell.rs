@@ -140,14 +140,12 @@ fn a_script_can_be_interrupted() {
         let mut first = String::new();
         output.read_line(&mut first).unwrap();
         assert_eq!(first, "[zookeeper]\n");
-        let mut status = None;
-        wait_for("the end of the shell", || {
+        let status = wait_for("the end of the shell", || {
             // A signal that arrives between two commands is lost, so repeat it.
             kill_process(Pid::from_child(&shell), Signal::INT).unwrap();
-            status = shell.try_wait().unwrap();
-            status.is_some()
+            shell.try_wait().unwrap()
         });
-        assert_eq!(status.unwrap().code(), Some(130));
+        assert_eq!(status.code(), Some(130));
         let mut rest = String::new();
         output.read_to_string(&mut rest).unwrap();
         assert_eq!(rest, "");

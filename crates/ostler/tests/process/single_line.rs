@@ -3,9 +3,10 @@
 use std::net::TcpListener;
 
 use ostler_client::connection::Session;
+use ostler_testkit::ports::Ports;
 use ostler_types::{CreateMode, open_acl};
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on};
 
 /// Opens or resumes a session with an ephemeral znode. Returns the session and the content of `/zookeeper/config`.
@@ -26,8 +27,9 @@ fn a_single_server_line_is_published_only_by_a_server_that_may_grow() {
     std::fs::create_dir(dir.path().join("data")).unwrap();
     let myid = dir.path().join("data/myid");
     // Opening the quorum port would fail because it is taken, and looking up the host would find nothing.
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let reserved = Ports::reserve(1).unwrap();
+    let port = reserved[0];
+    let taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let alone = format!("server.7=nowhere.invalid:{port}:1");
     std::fs::write(&myid, "none").unwrap();
     let server = Server::start(dir.path(), &alone);
@@ -64,9 +66,7 @@ fn a_server_that_starts_empty_again_does_not_repeat_its_session_ids() {
 
 #[test]
 fn an_ensemble_of_one_reports_a_leader() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "standaloneEnabled=false");
-    ensemble.start(1);
+    let ensemble = Ensemble::single("standaloneEnabled=false");
     ensemble.wait_for_mode(1, &["leader"]);
     let figures = ensemble.word(1, "mntr");
     assert!(
@@ -104,9 +104,7 @@ fn without_reconfig_a_single_server_adds_the_servers_of_its_lines() {
             ensemble.configure(id, &members, "reconfigEnabled=false");
             ensemble.start(id);
         }
-        for id in [2, 3] {
-            ensemble.wait_for_mode(id, &["leader", "follower"]);
-        }
+        ensemble.wait_until_all_vote();
         create(&ensemble, 1, "/kept/first");
         ensemble.stop(1);
         ensemble.leader(&[2, 3]);

@@ -11,7 +11,7 @@ use ostler_wire::SetWatches;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::content::dump;
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{WAIT_TIMEOUT, block_on, wait_for};
 
 const FLAG: &str = "/flag";

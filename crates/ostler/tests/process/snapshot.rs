@@ -7,7 +7,7 @@ use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on, command, run, text, wait_for};
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
@@ -90,7 +90,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     for (id, _) in members {
         new.configure(id, &members, "");
     }
-    let data = new.server_dir(1).join("data");
+    let data = new.data_dir(1);
     let restored = json(&restore(&file, &data, &["--json"]));
     assert_eq!(restored["snapshot_zxid"], saved["zxid"]);
     assert_eq!((&restored["sessions"], &restored["ended_ephemerals"]), (&0.into(), &1.into()));
@@ -98,7 +98,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     new.wait_for_mode(1, &["leader"]);
     new.start(2);
     assert_eq!(new.add(1, 2, "participant").unwrap(), [1, 2]);
-    new.wait_for_mode(2, &["leader", "follower"]);
+    new.wait_for_mode(2, &["follower"]);
     block_on(async {
         // A client that has seen the last write of the old ensemble.
         let ahead = ConnectOptions { last_zxid_seen: Some(seen), ..ConnectOptions::default() };
@@ -118,9 +118,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
 
 #[test]
 fn saving_resumes_after_the_server_was_killed_and_restarted() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "ostler.snapshotBytesPerSecond=200000");
-    ensemble.start(1);
+    let mut ensemble = Ensemble::single("ostler.snapshotBytesPerSecond=200000");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup.snap");
     let session = block_on(async {
@@ -158,7 +156,7 @@ fn saving_resumes_after_the_server_was_killed_and_restarted() {
 
     // Nothing was written since, so sessions may be kept.
     ensemble.wipe(1);
-    let data = ensemble.server_dir(1).join("data");
+    let data = ensemble.data_dir(1);
     let restored = json(&restore(&file, &data, &["--keep-sessions", "--json"]));
     assert!(restored["sessions"].as_u64().unwrap() >= 1);
     ensemble.start(1);
@@ -172,10 +170,7 @@ fn saving_resumes_after_the_server_was_killed_and_restarted() {
 
 #[test]
 fn only_the_super_user_saves_and_only_a_good_file_is_restored() {
-    let mut ensemble = Ensemble::new(1);
-    ensemble.configure(1, &[(1, "participant")], "ostler.admins=ip:127.0.0.1");
-    ensemble.start(1);
-    ensemble.wait_for_mode(1, &["leader", "standalone"]);
+    let ensemble = Ensemble::single("ostler.admins=ip:127.0.0.1");
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| -> PathBuf { dir.path().join(name) };
     let server = ensemble.address(1).to_string();

@@ -59,7 +59,7 @@ fn a_paused_server_expires_no_waiting_session() {
                 client.disconnect().await;
             }
             // Let time pass while the server is paused.
-            tokio::time::sleep(2 * TIMEOUT).await;
+            tokio::time::sleep(2 * TIMEOUT + TIMEOUT / 2).await;
             server.signal(Signal::CONT);
             let back = all(clients[10..].iter().map(|client| connect(Some(client.session().clone())))).await;
             clients.splice(10.., back);

@@ -4,7 +4,7 @@ use ostler_client::{AddWatchMode, Client, CreateMode};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::member_servers::{Ensemble, STEADY};
+use crate::ensemble::{Ensemble, FAST_ELECTIONS};
 use crate::server::{Server, block_on, run, text, wait_for};
 
 /// Timeout in milliseconds for commands that must succeed.
@@ -20,7 +20,7 @@ fn ask(arguments: &[&str]) -> (i32, Vec<Value>) {
 #[test]
 fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], STEADY);
+    ensemble.form(&[1, 2, 3], "");
     let [first, second, third] = [1, 2, 3].map(|id| ensemble.address(id).to_string());
 
     let (status, members) = ask(&["members", "--timeout", LONG_TIMEOUT_MS, "--json", &second]);
@@ -70,7 +70,8 @@ fn servers_of_different_clusters_fail_the_status() {
 #[test]
 fn a_server_whose_peers_are_silent_behind_open_links_always_gives_a_reason() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], "");
+    // The lease must end before the links do.
+    ensemble.form(&[1, 2, 3], FAST_ELECTIONS);
     [2, 3].into_iter().for_each(|id| ensemble.signal(id, Signal::STOP));
     wait_for("the silent servers to be named", || {
         let answer = ensemble.word(1, "srvr");

@@ -116,13 +116,9 @@ fn a_signal_while_the_data_is_read_stops_at_once() {
         u64::from_str_radix(caught.trim(), 16).unwrap() >> (Signal::TERM.as_raw() - 1) & 1 == 1
     });
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-    let mut ended = None;
-    wait_for("the process to exit", || {
-        ended = child.try_wait().unwrap();
-        ended.is_some()
-    });
+    let ended = wait_for("the process to exit", || child.try_wait().unwrap());
     let log = text(&child.wait_with_output().unwrap().stderr);
-    assert_eq!(ended.unwrap().code(), Some(0), "{log}");
+    assert_eq!(ended.code(), Some(0), "{log}");
     assert!(log.contains("stopped during startup"), "{log}");
 }
 

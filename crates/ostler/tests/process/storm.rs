@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{Server, run, text};
 
 #[track_caller]

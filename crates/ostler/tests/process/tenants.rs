@@ -4,9 +4,9 @@ use std::process::Output;
 
 use serde_json::{Value, json};
 
+use crate::ensemble::Ensemble;
 use crate::history::form;
 use crate::local_socket::{failed, succeeded};
-use crate::member_servers::Ensemble;
 use crate::server::{run, text, wait_for};
 
 fn ostler(line: &str) -> Output {

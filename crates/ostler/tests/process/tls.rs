@@ -8,9 +8,10 @@ use std::process::{Command, Output, Stdio};
 
 use ostler_client::Options;
 use ostler_client::tls::{StoreFile, Tls, TlsSettings};
+use ostler_testkit::skip::skip;
 use serde_json::Value;
 
-use crate::member_servers::{Ensemble, STEADY};
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, command, run, text};
 
 /// Three servers with certificates of one authority, and plain ports besides.
@@ -33,7 +34,7 @@ impl TlsEnsemble {
             let settings = format!(
                 "secureClientPort={}\nssl.keyStore.location={keys}/keys.pem\nssl.trustStore.location={keys}/trust.pem\n\
                  sslQuorum=true\nssl.quorum.keyStore.location={keys}/keys.pem\n\
-                 ssl.quorum.trustStore.location={keys}/trust.pem\nssl.quorum.hostnameVerification=true\n{STEADY}\n",
+                 ssl.quorum.trustStore.location={keys}/trust.pem\nssl.quorum.hostnameVerification=true\n",
                 secured.address(id).port(),
             );
             let members = [(1, "participant"), (2, "participant"), (3, "participant")];
@@ -74,12 +75,15 @@ impl TlsEnsemble {
     }
 }
 
-/// Runs a program that may not be installed.
+/// Runs a program, or skips the check if it is not installed.
 fn tool(name: &str, arguments: &[&str], input: &str) -> Option<Output> {
     let mut command = Command::new(name);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = match command.spawn() {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            skip(&format!("{name} is not installed"));
+            return None;
+        }
         child => child.unwrap(),
     };
     let mut stdin = child.stdin.take().unwrap();

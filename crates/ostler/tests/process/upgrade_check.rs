@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{run, text, wait_for};
 
 /// Returns the exit status and report for the first of `servers`, with a generous timeout.

@@ -1,13 +1,18 @@
 //! The explanations and events of sessions that were lost with a proxy, behind one, or in an outage.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectOptions};
+use ostler_wire::proxy::STATUS_REQUEST;
 use rustix::process::Signal;
 
+use crate::ensemble::Ensemble;
 use crate::history::{form, wait_for_event};
 use crate::local_socket::succeeded;
+use crate::relay::{Action, Relay};
 use crate::server::{run, text, wait_for};
 use crate::session_proxy::SessionProxy;
 
@@ -35,14 +40,36 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// Waits for the expiry of a session, and returns its explanation.
 fn explain(session: &str, server: SocketAddr) -> String {
-    let (server, mut explanation) = (server.to_string(), String::new());
     wait_for("the expiry", || {
-        std::thread::sleep(Duration::from_millis(200));
-        let output = run(&["session", "explain", session, "--json", "--server", &server]);
-        explanation = text(&output.stdout);
-        explanation.contains(r#""cause":"expired""#)
+        let output = run(&["session", "explain", session, "--json", "--server", &server.to_string()]);
+        Some(text(&output.stdout)).filter(|explanation| explanation.contains(r#""cause":"expired""#))
+    })
+}
+
+/// Starts a relay that counts a proxy's requests for the server's status.
+fn count_polls(server: SocketAddr) -> (Relay, Arc<AtomicUsize>) {
+    let polls = Arc::new(AtomicUsize::new(0));
+    let counted = polls.clone();
+    let relay = Relay::filtered(vec![server], move |_| {
+        let polls = counted.clone();
+        move |_, frame: &mut Vec<u8>| {
+            polls.fetch_add(usize::from(frame == STATUS_REQUEST), Ordering::SeqCst);
+            Action::Forward
+        }
     });
-    explanation
+    (relay, polls)
+}
+
+/// Waits until each server has saved an observation of its quorum. An outage is a gap between two of them.
+fn wait_for_saved_quorum(ensemble: &Ensemble) {
+    for id in ensemble.running() {
+        wait_for(&format!("a quorum in the history of server {id}"), || {
+            ["history", "history.recent"].iter().any(|name| {
+                let saved = std::fs::read(ensemble.data_dir(id).join("ostler").join(name));
+                saved.is_ok_and(|saved| text(&saved).contains(r#""witnesses":"#))
+            })
+        });
+    }
 }
 
 #[test]
@@ -50,10 +77,17 @@ fn a_proxy_that_is_killed_or_frozen_is_named() {
     let ((ensemble, http), runtime) = (form(3, &[1], ""), runtime());
     let servers = [1, 2, 3].map(|id| ensemble.address(id));
     for (signal, what) in [(Signal::KILL, "exited"), (Signal::STOP, "stopped responding")] {
-        let proxy = SessionProxy::ready(&servers, &[]);
+        let links = servers.map(count_polls);
+        let proxy =
+            SessionProxy::ready(&links.each_ref().map(|(relay, _)| relay.address), &["--no-discovery"]);
         let clients: Vec<_> = (0..6).map(|_| open(&runtime, proxy.process.address)).collect();
-        let polled = Instant::now() + Duration::from_secs(1);
-        wait_for("the polls of a proxy with sessions", || Instant::now() >= polled);
+        // A server recognises a proxy with sessions by the short interval between two of its polls.
+        for (id, (_, polls)) in (1..).zip(&links) {
+            if ensemble.word(id, "cons").contains("sid=") {
+                let before = polls.load(Ordering::SeqCst);
+                wait_for("two polls of a proxy with sessions", || polls.load(Ordering::SeqCst) >= before + 2);
+            }
+        }
         proxy.process.signal(signal);
         for (_, session) in &clients {
             let explanation = explain(session, servers[0]);
@@ -98,11 +132,10 @@ fn an_outage_of_all_servers_is_named() {
     for count in [1, 3] {
         let ((mut ensemble, http), runtime) = (form(count, &[1], ""), runtime());
         let (_client, session) = open(&runtime, ensemble.address(1));
-        // The history is saved every second.
-        let saved = Instant::now() + Duration::from_secs(3);
-        wait_for("the saved history", || Instant::now() >= saved);
+        wait_for_saved_quorum(&ensemble);
         (1..=count).for_each(|id| ensemble.kill(id));
-        wait_for("the end of the outage", || saved.elapsed() >= TIMEOUT);
+        // The least duration of the outage. A longer one has the same effect.
+        std::thread::sleep(TIMEOUT);
         (1..=count).for_each(|id| ensemble.start(id));
         let explanation = explain(&session, ensemble.address(1));
         assert!(explanation.contains("The servers were down or had no quorum for"), "{explanation}");
@@ -114,13 +147,13 @@ fn an_outage_of_all_servers_is_named() {
 #[test]
 fn a_freeze_of_all_servers_is_named_before_and_after_the_expiry() {
     for count in [1, 3] {
-        let ((ensemble, _http), runtime) = (form(count, &[1], "maxSessionTimeout=36000"), runtime());
+        let ((ensemble, _http), runtime) = (form(count, &[1], ""), runtime());
         let (_client, session) = open(&runtime, ensemble.address(1));
         let (_patient, patient) = open_for(6 * TIMEOUT, &runtime, ensemble.address(1));
-        let observed = Instant::now() + Duration::from_secs(1);
-        wait_for("a reading of the quorum", || Instant::now() >= observed);
+        wait_for_saved_quorum(&ensemble);
         (1..=count).for_each(|id| ensemble.signal(id, Signal::STOP));
-        wait_for("the end of the freeze", || observed.elapsed() >= TIMEOUT);
+        // The least duration of the freeze.
+        std::thread::sleep(TIMEOUT);
         drop(runtime);
         (1..=count).for_each(|id| ensemble.signal(id, Signal::CONT));
         let outage = "No server could resume the session for";

@@ -6,7 +6,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 use rustix::process::Signal;
 
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, wait_for};
 
 const PAGE: &str = include_str!("../../../../docs/manual/zones.md");

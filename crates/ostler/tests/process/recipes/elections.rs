@@ -3,8 +3,8 @@
 use ostler_client::Version;
 use ostler_recipes::{Election, ElectionLayout, Term};
 
-use super::{HASTY, connect, options, server, until};
-use crate::server::block_on;
+use super::{HASTY, connect, options, server};
+use crate::server::{block_on, until};
 
 #[test]
 fn the_next_candidate_leads_when_the_leader_leaves() {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use ostler_client::CreateMode;
 use ostler_recipes::{Error, Fence, Lock};
 
-use super::{options, until};
-use crate::member_servers::Ensemble;
-use crate::server::block_on;
+use super::options;
+use crate::ensemble::Ensemble;
+use crate::server::{block_on, until};
 
 /// Writes continuously until the fence rejects a write.
 async fn write(fence: Fence) {

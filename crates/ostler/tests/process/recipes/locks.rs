@@ -1,6 +1,5 @@
 //! Locks: one holder at a time, holders that learn of a loss, and the number of requests.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,12 +9,11 @@ use ostler_client::{
     Perms, State, Version,
 };
 use ostler_recipes::{Contender, Error, Layout, Lock, Lost, ReadWriteLock};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 
-use super::{HASTY, connect, options, server, until};
-use crate::server::block_on;
+use super::{HASTY, connect, options, server};
+use crate::gate::Gate;
+use crate::relay::Relay;
+use crate::server::{block_on, until};
 
 /// Requests and events of the contenders, counted by the server.
 #[derive(Clone, Default)]
@@ -189,33 +187,13 @@ fn a_wait_outlives_whatever_is_deleted() {
     });
 }
 
-/// Starts a proxy to `server` that can be switched off.
-async fn gate(server: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let (gate, is_open) = watch::channel(true);
-    tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
-            let mut is_open = is_open.clone();
-            tokio::spawn(async move {
-                let mut server = TcpStream::connect(server).await.unwrap();
-                tokio::select! {
-                    _ = is_open.wait_for(|is_open| !is_open) => {}
-                    _ = copy_bidirectional(&mut client, &mut server) => {}
-                }
-            });
-        }
-    });
-    (address, gate)
-}
-
 #[test]
 fn a_reconnected_waiter_rechecks_before_taking_the_lock() {
     let server = server();
     block_on(async {
-        let (address, gate) = gate(server.address(1)).await;
+        let relay = Relay::start(server.address(1));
         let patient = options().session_timeout(Duration::from_secs(30));
-        let away = patient.connect(&address.to_string()).await.unwrap();
+        let (away, gate) = Gate::connect(&relay.address.to_string(), patient).await;
         let operator = connect(&server, options()).await;
         let lock = Lock::new(&operator, "/lock");
         let first = lock.acquire().await.unwrap();
@@ -229,14 +207,15 @@ fn a_reconnected_waiter_rechecks_before_taking_the_lock() {
             away.exists("/lock").await.unwrap();
         }
 
-        gate.send_replace(false);
+        gate.close();
+        relay.cut();
         away.status().wait_for(|status| !status.state.is_connected()).await.unwrap();
         let waiting = lock.contenders().await.unwrap().remove(1);
         operator.delete(&waiting.path, Version::Any).await.unwrap();
         first.release().await.unwrap();
         let second = lock.acquire().await.unwrap();
         // The waiter receives the deletion of its own znode and of its predecessor's, in either order.
-        gate.send_replace(true);
+        gate.open();
         until("it waits again", async || lock.contenders().await.unwrap().len() == 2).await;
         assert!(!waits.is_finished());
         let token = second.token();

@@ -12,8 +12,8 @@ use ostler_recipes::{
 };
 
 use super::locks::Counts;
-use super::{HASTY, connect, options, server, until};
-use crate::server::block_on;
+use super::{HASTY, connect, options, server};
+use crate::server::{block_on, until};
 
 #[test]
 fn a_semaphore_enforces_its_limit() {

@@ -1,14 +1,24 @@
 //! Misbehaving clients, unsuitable servers and wrong arguments.
 
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use ostler_client::connection::raw::RawConnection;
+use ostler_testkit::ports::Ports;
 use ostler_types::{SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyWriter, Request};
 
-use super::{SessionProxy, ask, create};
+use super::{SessionProxy, create};
 use crate::server::{Server, block_on, run, text, wait_for};
+
+/// Sends bytes, closes the output, and returns the response.
+fn ask(address: SocketAddr, request: &[u8]) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), Vec::new());
+    stream.write_all(request).unwrap();
+    // The peer may have reset the connection.
+    let _ = stream.shutdown(std::net::Shutdown::Write).and_then(|()| stream.read_to_end(&mut response));
+    String::from_utf8_lossy(&response).into_owned()
+}
 
 pub(super) async fn open_session(connection: &mut RawConnection) {
     let request = ConnectRequest {
@@ -104,9 +114,8 @@ fn a_server_of_another_ensemble_gets_no_sessions() {
 fn wrong_arguments_are_explained() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = taken.local_addr().unwrap().to_string();
-    let own = Server::spawn(crate::server::command().args(["proxy", "--listen", "127.0.0.1:0", &taken]))
-        .address
-        .to_string();
+    let free = Ports::reserve(1).unwrap();
+    let own = format!("127.0.0.1:{}", free[0]);
     for (arguments, status, message) in [
         (&["127.0.0.1:1/app"][..], 2, "add it to the application's connection string"),
         (&["127.0.0.1:x"], 2, "not a valid server address"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::SessionProxy;
-use super::lossy_link::LossyLink;
+use crate::relay::Relay;
 use crate::server::{Server, block_on, command, wait_for};
 
 /// A shell that holds the ephemeral znode `/lock`, with a session that outlasts the test.
@@ -89,7 +89,7 @@ fn a_closed_connection_of_a_running_process_proves_nothing() {
     // The listed program is this test, which relays the holder's connection.
     let test = std::env::current_exe().unwrap();
     let (_dir, server, proxy) = start(test.file_name().unwrap().to_str().unwrap());
-    let relay = LossyLink::start(proxy.process.address);
+    let relay = Relay::start(proxy.process.address);
     drop(Holder::start(relay.address, &server));
     assert_session_survives(&server, &proxy);
     proxy.process.wait_for_log("may be relaying the connection");

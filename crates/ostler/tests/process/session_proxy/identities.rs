@@ -6,9 +6,9 @@ use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_client::{Tcp, Transport as _};
 use ostler_types::{Acl, CreateMode, ErrorCode, Perms};
 
-use super::lossy_link::LossySetup;
+use super::lossy_setup::LossySetup;
 use super::{SessionProxy, server_of, three_servers};
-use crate::member_servers::Ensemble;
+use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, wait_for};
 
 async fn create_private(client: &Client) {

@@ -4,7 +4,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::AddWatchMode;
 use ostler_wire::Request;
 
-use super::lossy_link::LossySetup;
+use super::lossy_setup::LossySetup;
 use super::{SessionProxy, create, three_servers};
 use crate::server::{Server, block_on, wait_for};
 

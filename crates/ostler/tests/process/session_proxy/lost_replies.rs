@@ -6,7 +6,7 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::{Request, Response};
 
 use super::create;
-use super::lossy_link::LossySetup;
+use super::lossy_setup::LossySetup;
 use crate::server::{block_on, wait_for};
 
 async fn wait_for_version(client: &Client, path: &str, version: i32) {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectOptions, Event};
 use ostler_types::{AddWatchMode, CreateMode, EventType, open_acl};
@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{SessionProxy, create, server_of, three_servers};
-use crate::server::{Server, WAIT_TIMEOUT, block_on, wait_for};
+use crate::server::{Server, block_on, until, wait_for};
 
 /// Pipelines `get; set` on one znode until `is_done`. Only one order of replies and events is possible.
 async fn count(
@@ -126,13 +126,13 @@ fn sessions_return_to_a_restarted_server() {
             clients.push(proxy.connect().await.0);
         }
         ensemble.start(3);
-        let started = Instant::now();
-        while ensemble.word(3, "cons").matches("sid=").count() < 3 {
-            assert!(started.elapsed() < WAIT_TIMEOUT);
+        until("three sessions on the restarted server", async || {
             for client in &clients {
                 client.exists("/", false).await.unwrap();
             }
-        }
+            ensemble.word(3, "cons").matches("sid=").count() >= 3
+        })
+        .await;
     });
     assert!(proxy.metric("moves_total{reason=\"rebalanced\"}") >= 2);
 }
@@ -142,7 +142,7 @@ fn a_client_is_disconnected_when_no_server_is_left() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let proxy = SessionProxy::ready(&[server.address], &[]);
-    assert!(proxy.get("/readyz").starts_with("HTTP/1.1 200"));
+    assert_eq!(proxy.get("/readyz").status, 200);
     block_on(async {
         // Without heartbeats the client has no timeout of its own.
         let session_timeout = Duration::from_secs(6);
@@ -152,7 +152,5 @@ fn a_client_is_disconnected_when_no_server_is_left() {
         client.ended().await;
     });
     wait_for("the count", || proxy.closes("no_server") == 1);
-    assert!(
-        proxy.get("/readyz").starts_with("HTTP/1.1 503") && proxy.get("/livez").starts_with("HTTP/1.1 200")
-    );
+    assert_eq!((proxy.get("/readyz").status, proxy.get("/livez").status), (503, 200));
 }

@@ -3,16 +3,17 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use ostler_testkit::skip::skip;
 use ostler_types::{Acl, CreateMode, EventType, Perms, SessionId};
 use ostler_wire::{ConnectRequest, ConnectResponse};
 use rustix::process::Signal;
 
-use super::lossy_link::LossyLink;
 use super::{SessionProxy, create, three_servers};
+use crate::local_socket::as_stranger;
+use crate::relay::Relay;
 use crate::server::{Server, block_on, command, run, text, wait_for};
 
 const OSTLER: &str = env!("CARGO_BIN_EXE_ostler");
@@ -54,7 +55,7 @@ fn install_script(program: &Path, script: &str) {
 fn sighup_runs_the_upgraded_program_with_the_requests_watches_and_identities() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
-    let link = LossyLink::start(server.address);
+    let link = Relay::start(server.address);
     let (proxy, program) = installed(dir.path(), link.address);
     install_script(&program, &format!("echo upgraded >&2; exec '{OSTLER}' \"$@\""));
     block_on(async {
@@ -130,17 +131,13 @@ fn a_failed_reload_names_its_cause_and_keeps_the_clients() {
 
 #[test]
 fn another_user_cannot_reload_the_proxy() {
-    let nobody = || {
-        let mut command = command();
-        command.uid(65_534);
-        command
-    };
-    // This needs root, and a program that the other user can reach.
-    if nobody().arg("--version").output().is_ok() && rustix::process::geteuid().is_root() {
-        let proxy = SessionProxy::start([plain_server()], &[]);
-        assert!(try_reload(&proxy, nobody(), &[]).unwrap_err().contains("belongs to user 0"));
-        proxy.process.wait_for_log("user 65534 may not reload it");
+    if !rustix::process::geteuid().is_root() {
+        return skip("only root can act as another user");
     }
+    let proxy = SessionProxy::start([plain_server()], &[]);
+    let error = as_stranger(|command| try_reload(&proxy, command, &[])).unwrap_err();
+    assert!(error.contains("belongs to user 0"), "{error}");
+    proxy.process.wait_for_log("user 65533 may not reload it");
 }
 
 #[test]

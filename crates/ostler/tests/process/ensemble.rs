@@ -173,6 +173,16 @@ impl Ensemble {
         assert!(before.is_none(), "server {id} runs");
     }
 
+    /// Starts an empty server, and waits until the ensemble has heard of it. A `reconfig` that needs it is refused before that.
+    #[track_caller]
+    pub fn start_to_join(&mut self, id: u8) {
+        let earlier = self.log(id).len();
+        self.start(id);
+        wait_for(&format!("server {id} to find the ensemble"), || {
+            self.log(id)[earlier..].contains("add it with reconfig")
+        });
+    }
+
     /// Starts a server, and restarts it as a supervisor would, until it serves.
     #[track_caller]
     pub fn start_until_it_serves(&mut self, id: u8) {

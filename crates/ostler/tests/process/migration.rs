@@ -57,7 +57,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
 
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["leader"]);
-    ensemble.start(2);
+    ensemble.start_to_join(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
     ensemble.wait_for_mode(2, &["follower"]);
     block_on(async {

@@ -35,8 +35,7 @@ fn replaced_and_added_servers_receive_the_secret() {
     ensemble.wait_until_all_vote();
     assert_eq!(secret(&ensemble, 3), first);
     ensemble.configure(4, &[1, 2, 3, 4].map(|id| (id, "participant")), "");
-    ensemble.start(4);
-    ensemble.wait_for_log(4, "add it with reconfig");
+    ensemble.start_to_join(4);
     assert!(!file(&ensemble, 4).exists(), "it is no member yet");
     assert_eq!(ensemble.add(1, 4, "participant"), Ok(vec![1, 2, 3, 4]));
     ensemble.wait_for_mode(4, &["leader", "follower"]);

@@ -66,7 +66,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     let mut ensemble = Ensemble::new(4);
     ensemble.form(&[1, 2, 3], "");
     ensemble.configure(4, &[(1, "participant"), (2, "participant"), (3, "participant"), (4, "observer")], "");
-    ensemble.start(4);
+    ensemble.start_to_join(4);
     assert_eq!(ensemble.add(1, 4, "observer").unwrap(), [1, 2, 3, 4]);
     ensemble.wait_for_mode(4, &["observer"]);
     assert_eq!(ensemble.members(4), [1, 2, 3, 4]);
@@ -170,7 +170,7 @@ fn a_dead_server_is_replaced_under_its_id_and_under_another() {
 
     ensemble.kill(3);
     ensemble.configure(4, &[(1, "participant"), (2, "participant"), (4, "participant")], "");
-    ensemble.start(4);
+    ensemble.start_to_join(4);
     let members = ensemble.reconfig(1, &["--remove", "3", "--add", &ensemble.member(4, "participant")]);
     assert_eq!(members.unwrap(), [1, 2, 4]);
     ensemble.wait_for_mode(4, &["follower"]);
@@ -211,7 +211,7 @@ fn an_ensemble_grows_and_shrinks_under_load() {
             &[(1, "participant"), (2, "participant"), (3, "participant"), (id, "participant")],
             "",
         );
-        ensemble.start(id);
+        ensemble.start_to_join(id);
     }
     let both = [ensemble.member(4, "participant"), ensemble.member(5, "participant")];
     let members = ensemble.reconfig(2, &["--add", &both[0], "--add", &both[1]]).unwrap();
@@ -244,8 +244,7 @@ fn a_standalone_server_grows_and_no_session_is_lost() {
         let load = Load::start(&ensemble, 1, "load");
         for id in [2, 3] {
             ensemble.configure(id, &[(1, "participant"), (id, "participant")], "");
-            ensemble.start(id);
-            ensemble.wait_for_log(id, "add it with reconfig");
+            ensemble.start_to_join(id);
             let expected: Vec<u8> = (1..=id).collect();
             assert_eq!(ensemble.add(1, id, "participant").unwrap(), expected);
             load.wait_for_progress();
@@ -271,8 +270,7 @@ fn a_server_that_knows_only_a_follower_joins() {
     let leader = ensemble.leader(&[1, 2, 3]);
     let follower = [1, 2, 3].into_iter().find(|&id| id != leader).unwrap();
     ensemble.configure(4, &[(follower, "participant"), (4, "participant")], "");
-    ensemble.start(4);
-    ensemble.wait_for_log(4, "add it with reconfig");
+    ensemble.start_to_join(4);
     // The new server has no address of the leader, which must bring it up to date.
     assert_eq!(ensemble.add(follower, 4, "participant").unwrap(), [1, 2, 3, 4]);
     ensemble.wait_for_mode(4, &["follower", "leader"]);

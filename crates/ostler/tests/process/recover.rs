@@ -53,7 +53,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     });
     // A server with an empty disk is added, and one with old data is rejected.
     ensemble.start(3);
-    ensemble.start(2);
+    ensemble.start_to_join(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
     ensemble.wait_for_mode(2, &["follower"]);
     ensemble.wait_for_log(3, "belongs to cluster");

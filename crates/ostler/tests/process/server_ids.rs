@@ -51,7 +51,7 @@ fn servers_of_any_number_serve_restart_and_take_another() {
     // The new server's number equals the slot of another server.
     let all = [1, 2, 3, 4].map(|id| (id, "participant"));
     ensemble.configure(4, &all, "");
-    ensemble.start(4);
+    ensemble.start_to_join(4);
     let members = ensemble.add(2, 4, "participant").unwrap();
     assert_eq!(members, [1, 4, 2, 3], "in the order of their numbers");
     ensemble.wait_for_mode(4, &["leader", "follower"]);

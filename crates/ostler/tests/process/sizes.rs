@@ -160,8 +160,7 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
 
         for id in [2, 3] {
             ensemble.configure(id, &[(1, "participant"), (id, "participant")], "");
-            ensemble.start(id);
-            ensemble.wait_for_log(id, "add it with reconfig");
+            ensemble.start_to_join(id);
             ensemble.add(1, id, "participant").unwrap();
             writer.wait_for_progress();
         }
@@ -171,7 +170,7 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
         for id in [4, 5] {
             let lines = [(1, "participant"), (2, "participant"), (3, "participant"), (id, "participant")];
             ensemble.configure(id, &lines, "");
-            ensemble.start(id);
+            ensemble.start_to_join(id);
         }
         let both = [ensemble.member(4, "participant"), ensemble.member(5, "participant")];
         let members = ensemble.reconfig(1, &["--add", &both[0], "--add", &both[1]]).unwrap();

@@ -42,16 +42,18 @@ fn servers_are_restarted_one_after_the_other_when_the_check_allows_it() {
 
 #[test]
 fn no_server_is_stopped_while_the_members_change() {
-    let mut ensemble = Ensemble::new(4);
+    let mut ensemble = Ensemble::new(6);
     ensemble.form(&[1, 2, 3], "");
     let first = ensemble.address(1).to_string();
     ensemble.configure(4, &[1, 2, 3, 4].map(|id| (id, "participant")), "");
-    ensemble.start(4);
-    ensemble.wait_for_log(4, "add it with reconfig");
+    ensemble.start_to_join(4);
     ensemble.signal(4, rustix::process::Signal::STOP);
     std::thread::scope(|scope| {
-        // Server 4 has just been heard: the change waits for it, for some seconds.
-        let change = scope.spawn(|| ensemble.add(1, 4, "participant"));
+        // Server 4 has just been heard, and the new quorum needs it: the change waits for it for half a minute.
+        let change = scope.spawn(|| {
+            let [four, five, six] = [4, 5, 6].map(|id| ensemble.member(id, "participant"));
+            ensemble.reconfig(1, &["--add", &four, "--add", &five, "--add", &six])
+        });
         wait_for("the change", || {
             let (status, answer) = check(&first, &[]);
             status == 1 && reasons(&answer).contains("A membership change is in progress.")

@@ -101,3 +101,18 @@ impl Core {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_catches_up_counts_only_if_it_still_will_in_the_next_interval() {
+        let next =
+            |lag: Lag, durable| lag.next(LogIndex(durable), [10, 20, 30].map(LogIndex), MonoTime::ZERO);
+        assert!(matches!(next(Lag::CatchingUp, 19), Lag::CatchingUp));
+        assert!(matches!(next(Lag::CatchingUp, 20), Lag::KeepingUp));
+        assert!(matches!(next(Lag::KeepingUp, 10), Lag::KeepingUp));
+        assert!(matches!(next(Lag::KeepingUp, 9), Lag::FallenBehind(_)));
+    }
+}

@@ -50,7 +50,7 @@ async fn write_and_free_space(ensemble: &Ensemble, full: u8, client: Client) {
     back.set_data("/kept", b"", version).await.unwrap();
     client.close().await.unwrap();
     back.close().await.unwrap();
-    compare(&ensemble).await;
+    compare(ensemble).await;
 }
 
 #[test]

@@ -135,6 +135,11 @@ impl ServiceView {
         self.members.iter().filter(|member| member.votes)
     }
 
+    /// Returns the observers that keep up. A participant without a vote has a fault.
+    pub fn synced_observers(&self) -> impl Iterator<Item = &MemberService> {
+        self.members.iter().filter(|member| !member.votes && member.fault.is_none())
+    }
+
     pub fn quorum_size(&self) -> usize {
         self.voters().count() / 2 + 1
     }

@@ -45,8 +45,7 @@ impl Metrics {
         let survival = view.survival();
         let (mut non_voting, mut observers) = (0u64, 0u64);
         let members = self.sources.state.membership();
-        // A participant without a vote has a fault, so a member among these is an observer.
-        for learner in view.members.iter().filter(|member| !member.votes && member.fault.is_none()) {
+        for learner in view.synced_observers() {
             match members.slot_of(learner.server).is_some_and(|slot| members.members.contains_key(&slot)) {
                 true => observers += 1,
                 false => non_voting += 1,

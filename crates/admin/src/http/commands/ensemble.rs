@@ -62,9 +62,7 @@ pub(super) fn observers(server: &ServerHandle) -> Observers {
     };
     let observers: Vec<Observer> = active.filter_map(observer).collect();
     let view = server.metrics.service();
-    let is_synced = |observer: &&Observer| {
-        view.members.iter().any(|member| member.server.get() == observer.sid && member.fault.is_none())
-    };
+    let is_synced = |observer: &&Observer| view.synced_observers().any(|it| it.server.get() == observer.sid);
     Observers { synced_observers: observers.iter().filter(is_synced).count(), observers }
 }
 

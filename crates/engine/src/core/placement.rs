@@ -8,7 +8,7 @@ use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
-use super::{Core, CoreEffect, CoreNotice};
+use super::{Core, CoreEffect, CoreNotice, Link};
 use crate::placement::{Move, MoveRefusal, Succession, TransferReason};
 use crate::service::{MemberService, ServiceView};
 
@@ -98,6 +98,12 @@ impl Placement {
     }
 }
 
+impl Link {
+    fn is_responsive(&self, now: MonoTime) -> bool {
+        now.since(self.heard) < RESPONSIVE_MS
+    }
+}
+
 impl Core {
     /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
     pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
@@ -136,8 +142,7 @@ impl Core {
     /// Makes this server give up its clients and leadership, or reverses that. Returns `false`, without effect, if no other
     /// server could take the clients.
     pub fn set_drained(&mut self, is_drained: bool, now: MonoTime) -> bool {
-        self.observe_lags(now);
-        let view = self.service_view(now);
+        let view = self.publish_service(now);
         let slow = self.settings.placement.slow_request;
         let own = view.member(view.own).map_or(Millis::ZERO, |own| own.report.times.total());
         let is_healthy =
@@ -172,8 +177,7 @@ impl Core {
         let Some(succession) = self.succession(&view) else { return };
         let listed = succession.candidates().filter(|member| lines.contains_key(&member.server));
         if let Some(member) = succession.best(listed)
-            && self.placement.transfer.is_none()
-            && self.replicator.may_propose()
+            && self.may_start_transfer()
         {
             self.transfer(member.node, TransferReason::Unlisted, now);
         }
@@ -192,7 +196,7 @@ impl Core {
         // Raft clears `active` at each check of the quorum.
         let is_running = |peer: &PeerProgress| {
             let link = self.links.get(&peer.node);
-            link.is_some_and(|link| link.up && (peer.active || now.since(link.heard) < RESPONSIVE_MS))
+            link.is_some_and(|link| link.up && (peer.active || link.is_responsive(now)))
         };
         let voters = self.replicator.progress().into_iter().filter(|peer| peer.voter && is_running(peer));
         Some(voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node)
@@ -200,7 +204,7 @@ impl Core {
 
     fn succession<'v>(&self, view: &'v ServiceView) -> Option<Succession<'v>> {
         let leader = view.member(view.own).filter(|_| self.replicator.is_leader())?;
-        let links = self.links.iter().filter(|(_, link)| view.at.since(link.heard) < RESPONSIVE_MS);
+        let links = self.links.iter().filter(|(_, link)| link.is_responsive(view.at));
         let responsive = links.map(|(&node, _)| node).collect();
         let mut peers = self.replicator.progress();
         peers.retain(|peer| !peer.in_snapshot && self.is_caught_up(peer.matched));
@@ -243,12 +247,15 @@ impl Core {
         let preferred = succession.preferred(health_counts).filter(|_| !is_placed);
         let preferred = lasting(&mut self.placement.outranked, PRIORITY_INTERVALS, preferred);
         if let Some((node, reason)) = succession.instead_of_unwilling().or(healthier).or(preferred)
-            && self.placement.transfer.is_none()
-            && self.replicator.may_propose()
+            && self.may_start_transfer()
             && !self.reconfiguring.is_in_progress
         {
             self.transfer(node, reason, now);
         }
+    }
+
+    fn may_start_transfer(&self) -> bool {
+        self.placement.transfer.is_none() && self.replicator.may_propose()
     }
 
     pub(super) fn transfer(&mut self, to: NodeId, reason: TransferReason, now: MonoTime) {

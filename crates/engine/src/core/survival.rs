@@ -54,12 +54,21 @@ impl DiskLags {
         self.committed[LAG_INTERVALS] = committed;
     }
 
-    pub(super) fn is_any_catching_up(&self) -> bool {
-        self.disks.values().any(|lag| matches!(lag, Lag::CatchingUp))
+    fn catching_up(&self) -> usize {
+        self.disks.values().filter(|lag| matches!(lag, Lag::CatchingUp)).count()
     }
 }
 
 impl Core {
+    /// Whether a disk has caught up since the lags were last observed.
+    pub(super) fn has_disk_caught_up(&mut self, now: MonoTime) -> bool {
+        let before = self.disk_lags.catching_up();
+        if before > 0 {
+            self.observe_lags(now);
+        }
+        self.disk_lags.catching_up() < before
+    }
+
     pub(super) fn observe_lags(&mut self, now: MonoTime) {
         let (lags, term) = (&mut self.disk_lags, self.replicator.term());
         let mut known = std::mem::take(&mut lags.disks);

@@ -337,7 +337,8 @@ impl HandshakeThread {
         early: Vec<u8>,
         dispatcher: &mut ConnectionDispatcher,
     ) {
-        let Handshake { mut stream, peer, place, is_linearizable, encryption, .. } = pending;
+        let Handshake { mut stream, peer, place, is_linearizable, encryption, progress, .. } = pending;
+        drop(progress);
         // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
         let secured = encryption.map(|encryption| Box::new(TlsSession { encryption, early }));

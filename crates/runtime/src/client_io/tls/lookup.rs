@@ -20,13 +20,14 @@ use crate::tls_stream::{TlsSession, TlsStream};
 
 /// A completed handshake that still needs host name verification.
 pub(super) struct PendingLookup {
+    /// Dropped before the socket.
+    pub(super) progress: Option<InProgress>,
     pub(super) stream: std::net::TcpStream,
     pub(super) peer: SocketAddr,
     pub(super) place: ConnectionPermit,
     pub(super) is_linearizable: bool,
     pub(super) encryption: TlsStream,
     pub(super) early: Vec<u8>,
-    pub(super) progress: Option<InProgress>,
     /// The client is refused if the lookup has not started by this time.
     pub(super) deadline: MonoTime,
 }
@@ -55,12 +56,14 @@ impl NameLookup {
             let PendingLookup { stream, peer, place, is_linearizable, encryption, early, progress, deadline } =
                 client;
             // Fail requests that were queued behind slow lookups, to release their permits at once.
-            if clock::now() > deadline {
-                self.verifier.refuse(&HandshakeFailure::LookupTimedOut, peer);
-                continue;
-            }
-            let host = host_at(peer.ip().to_canonical());
-            match self.verifier.identities(Some(&encryption), peer.ip(), host.as_deref()) {
+            let outcome = if clock::now() > deadline {
+                Err(HandshakeFailure::LookupTimedOut)
+            } else {
+                let host = host_at(peer.ip().to_canonical());
+                self.verifier.identities(Some(&encryption), peer.ip(), host.as_deref())
+            };
+            drop(progress);
+            match outcome {
                 Ok(identities) => {
                     let secured = Some(Box::new(TlsSession { encryption, early }));
                     dispatcher.give(AcceptedConnection {
@@ -75,7 +78,6 @@ impl NameLookup {
                 }
                 Err(refusal) => self.verifier.refuse(&refusal, peer),
             }
-            drop(progress);
         }
     }
 }

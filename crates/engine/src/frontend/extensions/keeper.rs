@@ -40,7 +40,7 @@ impl KeeperSupport {
     }
 }
 
-/// What a connection's requests have shown about its client.
+/// The state of the detection of a ClickHouse client on one connection.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct KeeperClient {
     is_recognised: bool,

@@ -1,7 +1,7 @@
 //! Tables of the outcome that each kind of caller must get.
 //!
 //! The first line names the callers. Every other has an entry, `|`, an outcome for each caller, and optionally `|` and an argument.
-//! An entry may have several rows. Nothing records these files: whoever adds an entry decides who may use it.
+//! An entry may have several rows. The files are written by hand, so that each permission is a decision.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -40,7 +40,13 @@ impl Members {
     pub fn can_become(&self, next: &Members) -> bool {
         let voters = self.voters();
         voters.iter().filter(|&&id| next.contains(id)).count() * 2 > voters.len()
-            && next.voters().iter().any(|id| voters.contains(id))
+            && self.kept_voters(next).next().is_some()
+    }
+
+    /// Returns the voters that also vote in `next`.
+    pub fn kept_voters(&self, next: &Members) -> impl Iterator<Item = u8> + use<> {
+        let next = next.voters();
+        self.voters().into_iter().filter(move |id| next.contains(id))
     }
 }
 

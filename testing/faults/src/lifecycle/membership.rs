@@ -41,12 +41,7 @@ impl Operator {
         if *members == self.members || members.0.len() == 1 || !self.members.can_become(members) {
             return Ok(false);
         }
-        self.prepare_change(false)?;
-        // If no voter in the new lines has the data, they bootstrap a second ensemble.
-        let has_data = |id: &u8| self.members.voters().contains(id) && !self.site.host(*id).is_damaged;
-        if !members.voters().iter().any(has_data) {
-            self.settle()?;
-        }
+        self.prepare_change(members, false)?;
         self.before_edit = Some(self.intend(members.clone()));
         let on = on.map_or_else(|| self.new_servers_first(), <[u8]>::to_vec);
         on.into_iter().filter(|&id| members.contains(id)).try_for_each(|id| self.deploy(id, members))?;
@@ -107,7 +102,7 @@ impl Operator {
         if *members == self.members || members.0.len() == 1 {
             return Ok(false);
         }
-        self.prepare_change(true)?;
+        self.prepare_change(members, true)?;
         let before = self.intend(members.clone());
         for (&id, &votes) in members.0.iter().filter(|(id, _)| !before.contains(**id)) {
             let mut lines = before.clone();
@@ -155,9 +150,12 @@ impl Operator {
     }
 
     /// Completes the last change, and sets `reconfigEnabled` in a rolling restart.
-    fn prepare_change(&mut self, uses_reconfig: bool) -> Result<()> {
+    fn prepare_change(&mut self, next: &Members, uses_reconfig: bool) -> Result<()> {
         let switches = self.uses_reconfig != uses_reconfig;
-        if self.is_changing || switches || self.has_foreign_data() {
+        // If no voter in edited lines has the data, they bootstrap a second ensemble.
+        let lacks_data =
+            !uses_reconfig && self.members.kept_voters(next).all(|id| self.site.host(id).is_damaged);
+        if self.is_changing || switches || lacks_data || self.has_foreign_data() {
             self.settle()?;
         }
         if switches {

@@ -30,13 +30,13 @@ pub struct Operator {
     pub backup: Option<u64>,
     /// Hosts with a copy of their directory from the current cluster and membership.
     pub saved_directories: BTreeSet<u8>,
-    /// Whether a step that does not take effect is repeated, and fails the run in the end.
-    pub insists: bool,
+    /// In a named case, a step that does not take effect is repeated, and fails the run in the end.
+    pub is_named: bool,
     pub outcome: Outcome,
 }
 
 impl Operator {
-    pub fn new(site: Site, insists: bool) -> Operator {
+    pub fn new(site: Site, is_named: bool) -> Operator {
         Operator {
             site,
             members: Members::default(),
@@ -46,7 +46,7 @@ impl Operator {
             uses_reconfig: false,
             backup: None,
             saved_directories: BTreeSet::new(),
-            insists,
+            is_named,
             outcome: Outcome::default(),
         }
     }
@@ -94,7 +94,7 @@ impl Operator {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let has_applied = self.dispatch(step)?;
-            if has_applied || !self.insists {
+            if has_applied || !self.is_named {
                 return Ok(has_applied);
             }
             if Instant::now() > deadline {

@@ -123,7 +123,7 @@ impl World {
     }
 
     /// Checks the cause from each running server's record, and from all of them together. Returns the latter.
-    fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, Violation> {
+    pub(crate) fn query_diagnosis(&mut self, session: SessionId) -> Result<Option<Cause>, Violation> {
         let records = self.servers.iter().filter_map(|server| {
             let process = server.process.as_ref()?;
             process.recorder.record(session, &process.state.read(), server.clock.now(self.now))

@@ -38,6 +38,8 @@ mod program;
 mod promises;
 mod proxy;
 mod random;
+#[cfg(test)]
+mod scripts;
 mod search;
 mod server;
 mod server_lines;

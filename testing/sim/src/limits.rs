@@ -36,7 +36,7 @@ impl ServerLimits {
             snap_count: options.snap_count,
             snap_bytes: None,
             backlog_bytes: None,
-            expiry: ExpirySettings::default(),
+            expiry: ExpirySettings { alarm_percent: 20, ..ExpirySettings::default() },
             recorder: RecorderSettings::default(),
             // As on a server with 4 GiB. Tight runs reach the limit, which one overwritten value of the largest size exceeds.
             history: HistoryLimits { pinned_bytes: 64 << 20, ..HistoryLimits::default() },

@@ -51,11 +51,22 @@ impl World {
         if self.options.seed.is_multiple_of(if is_pressed { 15 } else { 4 }) {
             self.lose_one();
         }
+        self.settle(faults, AFTERWARDS - afterwards);
+        self.outcome.checks = self.promises.checks();
+        self.outcome.closed = self.promises.connections.closed.clone();
+        self.outcome.proxies = self.promises.proxy_moves.counts.clone();
+        self.outcome.watch_events = self.promises.watches.events;
+        self.outcome.comparisons = self.promises.history.comparisons;
+        self.finish()
+    }
+
+    /// Stops the load, waits until all requests are answered, and runs the final checks. The faults ended at `faults`.
+    pub(crate) fn settle(&mut self, faults: Micros, extra: Micros) {
         self.is_quiet = true;
         let flood_drain_us = if self.options.greedy > 0 { self.flood_drain_us() } else { 0 };
         // A program needs up to a dozen sequential writes to finish its work.
         let deadline = self.now
-            + (AFTERWARDS - afterwards)
+            + extra
             + SETTLE_TIMEOUT.max(self.pipeline_drain_us()).max(flood_drain_us)
             + 6 * self.options.scenario.slack_us();
         // The last zxid at a time when no request was pending. Frames in flight arrive afterwards.
@@ -87,12 +98,6 @@ impl World {
             let result = self.final_checks(due);
             self.check(result);
         }
-        self.outcome.checks = self.promises.checks();
-        self.outcome.closed = self.promises.connections.closed.clone();
-        self.outcome.proxies = self.promises.proxy_moves.counts.clone();
-        self.outcome.watch_events = self.promises.watches.events;
-        self.outcome.comparisons = self.promises.history.comparisons;
-        self.finish()
     }
 
     fn is_settled(&self) -> bool {

@@ -14,7 +14,7 @@ pub(super) const TIMEOUTS_MS: [u32; 3] = [2_000, 3_000, 4_000];
 /// Upper bounds for the time that a restless client keeps a connection.
 const STAYS_US: [Micros; 3] = [20_000, 500_000, 5_000_000];
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Idler {
     /// Whether the client drops working connections.
     is_restless: bool,

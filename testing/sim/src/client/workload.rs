@@ -26,7 +26,7 @@ pub(super) use floods::Role;
 pub(super) use keeper::Keeper;
 
 /// Create flags.
-const EPHEMERAL: i32 = 1;
+pub(super) const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 /// Parent znodes of the workload.
 const PARENTS: [&str; 5] = ["/seq", "/names", EPHEMERALS, GUARDED, EXPIRING];
@@ -222,7 +222,7 @@ pub(super) fn is_sequential(request: &Request<'_>) -> bool {
         if [SEQUENTIAL, EPHEMERAL | SEQUENTIAL].contains(&create.flags) && !create.path.starts_with(ANYTHING))
 }
 
-fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Create<'a> {
+pub(super) fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> Create<'a> {
     let acl = Some(vec![AclEntry {
         perms: ostler_types::Perms::ALL,
         scheme: Some("world".into()),
@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    fn next_mark(&mut self, client: usize) -> RequestTag {
+    pub(super) fn next_mark(&mut self, client: usize) -> RequestTag {
         self.clients[client].mark.number += 1;
         self.clients[client].mark
     }

@@ -169,7 +169,7 @@ impl World {
         self.vanish(client, away, is_process_only)
     }
 
-    fn vanish(&mut self, client: usize, away: Micros, is_process_only: bool) -> bool {
+    pub(crate) fn vanish(&mut self, client: usize, away: Micros, is_process_only: bool) -> bool {
         if let Some(program) = self.program_of(client) {
             self.note(format_args!("c{client} ends for {} ms", away / 1_000));
             self.end_program(program, self.now + away, is_process_only);

@@ -1,6 +1,7 @@
 //! Process faults (crashes, pauses, handovers) and clock faults.
 
 use super::{Fault, SECOND, Trigger};
+use crate::Micros;
 use crate::server::CoreMessage;
 use crate::world::{Event, World};
 
@@ -61,6 +62,11 @@ impl World {
         } else if self.faults.chance(20) {
             length *= 3;
         }
+        self.pause(server, length)
+    }
+
+    /// Pauses a server. Returns `false` if it is down, or already paused for longer.
+    pub(crate) fn pause(&mut self, server: usize, length: Micros) -> bool {
         self.note(format_args!("s{} pauses for {} ms", server + 1, length / 1_000));
         let (from, until) = (self.servers[server].paused_until.max(self.now), self.now + length);
         if from >= until || self.servers[server].is_down() {

@@ -1,0 +1,254 @@
+//! Scripted scenarios: tests of rules about time, in virtual time.
+//!
+//! A script injects its own faults and drives its own clients. All checkers run as in any other run, and the seed only varies
+//! delays, clocks and limits.
+
+mod causes;
+mod expiry;
+mod leaders;
+
+use std::time::Duration;
+
+use ostler_diagnosis::Cause;
+use ostler_types::SessionId;
+
+use crate::client::Client;
+use crate::faults::slow_minority::SlowDisk;
+use crate::world::World;
+use crate::{Micros, Options, Scenario, Trace};
+
+const SEEDS: u64 = 4;
+/// The resolution of measured times.
+const POLL: Duration = Duration::from_millis(10);
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
+/// Lines of the trace that a failed script prints.
+const TAIL: usize = 80;
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+const fn millis(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+fn micros(duration: Duration) -> Micros {
+    duration.as_micros() as Micros
+}
+
+/// Runs a script on a healthy ensemble, once for each seed. Then ends its faults and runs the final checks.
+fn run(servers: u8, script: impl Fn(&mut Script)) {
+    for seed in 0..SEEDS {
+        let options =
+            Options { servers, clients: 0, programs: 0, scenario: Scenario::Chaos, ..Options::new(seed) };
+        let mut run = Script { world: World::new(options, Trace::new(true, false)) };
+        run.world.poll_sessions();
+        run.time_until("a healthy ensemble", |run| {
+            let world = &run.world;
+            world.leader().is_some() && world.steady_since() + micros(seconds(3)) < world.now
+        });
+        script(&mut run);
+        let faults_over = run.world.end_faults();
+        run.world.run_until(faults_over);
+        run.world.settle(faults_over, 0);
+        run.assert_promises();
+    }
+}
+
+/// A client and its first session.
+#[derive(Clone, Copy, Debug)]
+struct Session {
+    client: usize,
+    id: SessionId,
+}
+
+impl Session {
+    fn ephemeral(self) -> String {
+        format!("/client-{}", self.client)
+    }
+}
+
+/// Servers are numbered from 0.
+struct Script {
+    world: World,
+}
+
+impl Drop for Script {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let lines: Vec<&str> = self.world.trace.tail().collect();
+            let Options { seed, servers, .. } = self.world.options;
+            eprintln!(
+                "{}\nseed {seed}, {servers} servers",
+                lines[lines.len().saturating_sub(TAIL)..].join("\n")
+            );
+        }
+    }
+}
+
+/// Time.
+impl Script {
+    #[track_caller]
+    fn wait(&mut self, length: Duration) {
+        self.world.run_until(self.world.now + micros(length));
+        self.assert_promises();
+    }
+
+    /// Runs until a condition holds, and returns how long that took.
+    #[track_caller]
+    fn time_until(&mut self, what: &str, holds: impl Fn(&Script) -> bool) -> Duration {
+        let mut waited = Duration::ZERO;
+        while !holds(self) {
+            assert!(waited < WAIT_LIMIT, "timed out waiting for {what}");
+            self.wait(POLL);
+            waited += POLL;
+        }
+        waited
+    }
+
+    #[track_caller]
+    fn assert_promises(&self) {
+        if let Some(violation) = &self.world.failure {
+            panic!("{}: {}", violation.promise.name(), violation.why);
+        }
+    }
+
+    /// Returns how often the run has reached a branch that [`World::rare`] marks.
+    fn marks(&self, what: &str) -> u64 {
+        self.world.outcome.rare.get(what).copied().unwrap_or(0)
+    }
+}
+
+/// Servers.
+impl Script {
+    fn servers(&self) -> Vec<usize> {
+        (0..self.world.servers.len()).collect()
+    }
+
+    fn leader(&self) -> usize {
+        self.world.leader().expect("there is a leader")
+    }
+
+    fn followers(&self) -> Vec<usize> {
+        self.servers().into_iter().filter(|&server| server != self.leader()).collect()
+    }
+
+    fn kill(&mut self, server: usize) {
+        self.world.trouble(self.world.now);
+        self.world.die(server, false);
+    }
+
+    fn start(&mut self, server: usize) {
+        self.world.trouble(self.world.now);
+        self.world.start(server);
+    }
+
+    fn pause(&mut self, server: usize, length: Duration) {
+        assert!(self.world.pause(server, micros(length)), "the server is down or paused");
+    }
+
+    /// Drops all traffic between a server and the others.
+    fn isolate(&mut self, server: usize, length: Duration) {
+        let until = self.world.now + micros(length);
+        for peer in self.servers().into_iter().filter(|&peer| peer != server) {
+            self.world.block(server, peer, until);
+            self.world.block(peer, server, until);
+        }
+        self.world.trouble(until);
+    }
+
+    fn slow_disk(&mut self, server: usize, fsync: Duration, length: Duration) {
+        let until = self.world.now + micros(length);
+        self.world.servers[server].slow_disk = SlowDisk::constant(until, micros(fsync));
+        self.world.trouble(until + micros(fsync));
+    }
+}
+
+/// Clients.
+impl Script {
+    /// Opens a session with an ephemeral znode. Its client sends heartbeats, and reconnects only to `servers`.
+    fn open(&mut self, servers: &[usize], timeout: Duration) -> Session {
+        let client = self.world.clients.len();
+        let new = Client::scripted(client, servers, timeout.as_millis() as u32, &mut self.world.random);
+        self.world.clients.push(new);
+        self.world.client_at(client, self.world.now);
+        self.time_until("a session", |run| run.world.clients[client].is_up());
+        let session = Session { client, id: self.world.clients[client].session().expect("it is connected") };
+        self.world.create_ephemeral(client, &session.ephemeral());
+        self.time_until("the ephemeral znode", |run| run.world.clients[client].is_idle());
+        session
+    }
+
+    /// Sets the servers to which a client reconnects.
+    fn redirect(&mut self, session: Session, servers: &[usize]) {
+        self.world.clients[session.client].restrict_to(servers);
+    }
+
+    /// Stops a client's process, which keeps its connection.
+    fn freeze(&mut self, session: Session, length: Duration) {
+        self.world.stall(session.client, micros(length));
+    }
+
+    /// Closes a client's connection. It reconnects after `away`.
+    fn disconnect(&mut self, session: Session, away: Duration) {
+        assert!(self.world.vanish(session.client, micros(away), true), "the client is disconnected");
+    }
+
+    fn start_write(&mut self, session: Session) {
+        assert!(self.is_connected(session), "the client is disconnected");
+        self.world.set_data(session.client, &session.ephemeral());
+    }
+
+    /// Returns the latency of a successful write.
+    #[track_caller]
+    fn write(&mut self, session: Session) -> Duration {
+        let (before, unanswered) = (self.last_write(session), self.world.outcome.unknown);
+        self.start_write(session);
+        let latency = self.time_until("a response", |run| run.world.clients[session.client].is_idle());
+        assert!(
+            self.last_write(session) != before && self.world.outcome.unknown == unanswered,
+            "the write failed"
+        );
+        latency
+    }
+
+    fn last_write(&self, session: Session) -> Option<Vec<u8>> {
+        self.world.promises.model.znodes.now(&session.ephemeral()).map(|znode| znode.bytes().to_vec())
+    }
+
+    fn is_connected(&self, session: Session) -> bool {
+        let client = &self.world.clients[session.client];
+        client.is_up() && client.session() == Some(session.id)
+    }
+
+    /// Whether the log still has the session and its ephemeral znode.
+    fn is_alive(&self, session: Session) -> bool {
+        let model = &self.world.promises.model;
+        let is_alive = model.sessions[&session.id].end.is_none();
+        assert_eq!(
+            model.znodes.now(&session.ephemeral()).is_some(),
+            is_alive,
+            "the ephemeral of {session:?}"
+        );
+        is_alive
+    }
+
+    /// Returns how often the session has been resumed.
+    fn reconnects(&self, session: Session) -> usize {
+        self.world.promises.model.sessions[&session.id].attached.len() - 1
+    }
+
+    #[track_caller]
+    fn time_until_expiry(&mut self, session: Session) -> Duration {
+        self.time_until("the expiry", |run| !run.is_alive(session))
+    }
+
+    /// Waits for the expiry, and returns the cause that `ostler session explain` reports.
+    #[track_caller]
+    fn cause(&mut self, session: Session) -> Cause {
+        self.time_until_expiry(session);
+        let cause =
+            self.world.query_diagnosis(session.id).unwrap_or_else(|violation| panic!("{}", violation.why));
+        cause.expect("a server has a record of the end")
+    }
+}

@@ -1,0 +1,68 @@
+//! Failures of the leader and of disks: `docs/reference/ensemble.md`, "Stops and failures, as clients see them".
+
+use super::*;
+
+const TIMEOUT: Duration = seconds(4);
+
+#[test]
+fn a_leader_that_is_paused_for_longer_than_the_session_timeout_costs_no_session() {
+    run(3, |run| {
+        let (leader, followers) = (run.leader(), run.followers());
+        let (moving, staying) = (run.open(&[leader], TIMEOUT), run.open(&followers, TIMEOUT));
+        run.redirect(moving, &followers);
+        run.pause(leader, TIMEOUT * 5 / 4);
+        let latency = run.write(staying);
+        assert!((millis(350)..=millis(900)).contains(&latency), "{latency:?}");
+        run.wait(3 * TIMEOUT);
+        assert_eq!([moving, staying].map(|session| run.reconnects(session)), [1, 0]);
+        run.write(moving);
+    });
+}
+
+#[test]
+fn repeated_elections_do_not_keep_a_silent_session_alive() {
+    run(3, |run| {
+        let session = run.open(&run.servers(), TIMEOUT);
+        run.disconnect(session, 10 * TIMEOUT);
+        for _ in 0..6 {
+            let leader = run.leader();
+            run.isolate(leader, millis(1_500));
+            run.wait(millis(2_500));
+            assert_ne!(run.leader(), leader);
+        }
+        assert!(!run.is_alive(session));
+    });
+}
+
+#[test]
+fn a_slow_disk_delays_no_write() {
+    for is_leader in [false, true] {
+        run(3, |run| {
+            let server = if is_leader { run.leader() } else { run.followers()[0] };
+            let sessions: Vec<_> =
+                run.servers().into_iter().map(|server| run.open(&[server], TIMEOUT)).collect();
+            run.slow_disk(server, seconds(2), seconds(30));
+            for _ in 0..30 {
+                for &session in &sessions {
+                    let latency = run.write(session);
+                    assert!(latency <= millis(150), "{latency:?}");
+                }
+                run.wait(millis(900));
+            }
+            assert!(sessions.iter().all(|&session| run.reconnects(session) == 0));
+        });
+    }
+}
+
+#[test]
+fn a_leader_hands_over_when_a_write_to_its_disk_takes_too_long() {
+    run(3, |run| {
+        let leader = run.leader();
+        let session = run.open(&[leader], TIMEOUT);
+        run.slow_disk(leader, seconds(20), seconds(1));
+        run.write(session);
+        let led = run.time_until("another leader", |run| run.world.leader().is_some_and(|it| it != leader));
+        assert!(led.abs_diff(millis(6_400)) < millis(300), "{led:?}");
+        assert_eq!((run.marks("stuck disks of leaders"), run.reconnects(session)), (1, 0));
+    });
+}

@@ -1,6 +1,6 @@
 //! Client guarantees on every server of an ensemble.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectError, ConnectOptions, LossCause};
 use ostler_types::{CreateMode, open_acl};
@@ -65,12 +65,12 @@ fn a_session_moves_to_another_server_with_its_ephemerals() {
 }
 
 /// Without a quorum, a server cannot determine whether a session has moved: the write waits for a while, and then the
-/// connection closes. No session expires, however long the outage lasts.
+/// connection closes. The simulator's scripts test long outages.
 #[test]
 fn without_a_majority_connections_close_and_sessions_live_on() {
     let mut ensemble = Ensemble::new(3);
-    ensemble.form(&[1, 2, 3], &format!("tickTime=500\n{FAST_ELECTIONS}"));
-    let timeout = Duration::from_millis(6_000);
+    ensemble.form(&[1, 2, 3], FAST_ELECTIONS);
+    let timeout = Duration::from_secs(30);
     block_on(async {
         // Disable heartbeats, so that the server closes the connection and not the client.
         let options =
@@ -86,20 +86,13 @@ fn without_a_majority_connections_close_and_sessions_live_on() {
         assert!(lost.is_err(), "a write cannot commit without a quorum");
         assert!(matches!(client.ended().await, LossCause::ClosedByServer));
 
-        // For three timeouts the client is refused, but never with a session expiry.
         let resume = ConnectOptions {
             session_timeout: timeout,
             resume: Some(session.clone()),
             ..ConnectOptions::default()
         };
-        let turned_away = Instant::now();
-        while turned_away.elapsed() < 3 * timeout {
-            match Client::connect(ensemble.address(1), &resume).await {
-                Err(ConnectError::Refused | ConnectError::Io(_)) => {}
-                other => panic!("{other:?}"),
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let refused = Client::connect(ensemble.address(1), &resume).await;
+        assert!(matches!(refused, Err(ConnectError::Refused | ConnectError::Io(_))), "{refused:?}");
         for other in [2, 3] {
             ensemble.start(other);
         }

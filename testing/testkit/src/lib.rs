@@ -8,4 +8,5 @@ pub mod cases;
 pub mod golden;
 pub mod linearizability;
 pub mod ports;
+pub mod settings;
 pub mod skip;

@@ -9,6 +9,7 @@ use std::process::{Child, Stdio};
 
 use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 use ostler_testkit::ports::Ports;
+use ostler_testkit::settings::STEADY;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -17,10 +18,6 @@ use crate::small_disk::{SmallDisk, ballast};
 
 /// `super:secret`.
 pub const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-
-/// Settings of every server, unless its test overrides them. A pause of the machine of up to 3 s then causes no election,
-/// no report of a lost quorum or a slow server, and no expiry of a session with the default timeout.
-const STEADY: &str = "ostler.electionTicks=60\nostler.avoidBadLeader=false\nostler.slowRequestTime=1m\nmaxSessionTimeout=60000";
 
 /// The product's default election timeout, for tests of a server that is cut off. That takes several timeouts.
 pub const FAST_ELECTIONS: &str = "ostler.electionTicks=8";
@@ -143,7 +140,7 @@ impl Ensemble {
         self.create_data_dir(id);
         let text = format!(
             "dataDir={}\nadmin.enableServer=false\npreAllocSize=1024\nmaxClientCnxns=0\n4lw.commands.whitelist=*\nreconfigEnabled=true\n\
-             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{STEADY}\n{settings}\n",
+             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{STEADY}maxSessionTimeout=60000\n{settings}\n",
             self.data_dir(id).display()
         );
         std::fs::write(self.config_file(id), text).unwrap();

@@ -10,6 +10,7 @@ use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
 use ostler_testkit::golden::{self, Scenario, Side};
 use ostler_testkit::ports::Ports;
+use ostler_testkit::settings::STEADY;
 
 /// Returns a scenario's settings as a zoo.cfg for an empty directory.
 fn zoo_cfg(scenario: &Scenario, data_dir: &Path) -> String {
@@ -88,7 +89,8 @@ impl Ensemble {
             .map(|(index, directory)| {
                 std::fs::write(directory.path().join("myid"), format!("{}\n", index + 1))
                     .map_err(|error| error.to_string())?;
-                let text = zoo_cfg(scenario, directory.path()) + "initLimit=10\nsyncLimit=5\n" + &members;
+                let text =
+                    zoo_cfg(scenario, directory.path()) + "initLimit=10\nsyncLimit=5\n" + STEADY + &members;
                 let loaded = config::parse("zoo.cfg", text.as_bytes(), &Overrides::default())
                     .map_err(|error| error.to_string())?;
                 // Each start returns once all servers have connected.
@@ -139,22 +141,13 @@ const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"
 /// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
 const OVERTAKEN: &str = "ping-and-xids";
 
-/// Plays everything to one server of an ensemble: at most one ensemble for each set of settings, unless a scenario needs a
-/// fresh one.
+/// Plays each scenario to one server of a new ensemble. In a shared one, the expiry of an earlier session would take a zxid.
 fn an_ensemble_answers_as_recorded(role: &str) {
-    let mut shared: Vec<(String, Ensemble)> = Vec::new();
     let (mut failures, mut frames, mut unlike) = (Vec::new(), 0, Vec::new());
     for file in recorded() {
         let name = file.file_stem().and_then(|name| name.to_str()).expect("a name").to_owned();
         let text = std::fs::read_to_string(&file).expect("a readable file");
-        let scenario = Scenario::parse(&text).expect("a scenario");
-        let settings = format!("{:?}", scenario.settings);
-        let of_its_own = scenario.fresh_server.then(|| Ensemble::start(&scenario).expect("an ensemble"));
-        if of_its_own.is_none() && !shared.iter().any(|(of, _)| *of == settings) {
-            shared.push((settings.clone(), Ensemble::start(&scenario).expect("an ensemble")));
-        }
-        let known = shared.iter().find(|(of, _)| *of == settings).map(|(_, ensemble)| ensemble);
-        let ensemble = of_its_own.as_ref().or(known).expect("one of the two");
+        let ensemble = Ensemble::start(&Scenario::parse(&text).expect("a scenario")).expect("an ensemble");
         let played = ensemble.address(role).and_then(|address| {
             golden::replay_as(Side::Ostler, address, &text).map_err(|failure| failure.to_string())
         });
@@ -164,9 +157,8 @@ fn an_ensemble_answers_as_recorded(role: &str) {
             Err(_) if name == OVERTAKEN => {}
             Err(failure) => failures.push(format!("{name}: {failure}")),
         }
-        of_its_own.into_iter().for_each(Ensemble::stop);
+        ensemble.stop();
     }
-    shared.into_iter().for_each(|(_, ensemble)| ensemble.stop());
     assert!(failures.is_empty(), "{} differ on a {role}:\n{}", failures.len(), failures.join("\n"));
     assert_eq!(unlike, OF_ONE_SERVER, "these differ in any ensemble");
     assert!(frames > 500, "only {frames} frames compared");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_testkit::ports::Ports;
+use ostler_testkit::settings::STEADY;
 use serde_json::{Value, json};
 
 use super::support::{SUPER, World, block_on, wait_for};
@@ -18,9 +19,7 @@ fn form(ports: &Ports) -> Vec<World> {
     // Start them concurrently, because each start blocks until the cluster has formed.
     std::thread::scope(|scope| {
         let start = |id| {
-            // A pause of the leader must not cause an election.
-            let steady = "ostler.electionTicks=40\nostler.avoidBadLeader=false";
-            let settings = format!("reconfigEnabled=true\nstandaloneEnabled=false\n{steady}\n{lines}");
+            let settings = format!("reconfigEnabled=true\nstandaloneEnabled=false\n{STEADY}{lines}");
             scope.spawn(move || World::numbered(id, &settings))
         };
         let starting = [1, 2, 3].map(start);

@@ -1,4 +1,4 @@
-//! Faults on real servers under load. See `docs/internals/testing.md`, "Fault injection on real servers".
+//! Faults on real servers under load. See `docs/internals/fault-injection.md`.
 
 mod args;
 mod client;

@@ -1,5 +1,5 @@
 //! Deterministic simulation of whole ensembles and their clients, on one thread and in virtual time, from a seed
-//! (`docs/internals/testing.md`, "The simulator").
+//! (`docs/internals/simulator.md`).
 //!
 //! A simulated server has the parts of `ostler-server`: a [`Core`](ostler_engine::Core), frontends, a log and
 //! snapshots. They run on a disk that can lose power ([`SimDisk`](ostler_storage::SimDisk)), their own clock, and a

@@ -40,7 +40,7 @@ const DEFAULT_SEARCH: Duration = Duration::from_secs(60);
 /// Each seed is one run: a phase with faults, then a phase without faults in which the ensemble must recover. A run
 /// that violates a promise is printed with the command that reproduces it, and with a smaller run that fails in the
 /// same way. The exit code is 1 if a run failed and 2 if the arguments are invalid. See "The simulator" in
-/// docs/internals/testing.md.
+/// docs/internals/simulator.md.
 #[derive(Clone, Debug, Parser)]
 struct Arguments {
     /// Seeds to run: a count (starting at 0), FROM..TO, or FROM.. without an end. Default: 100, or as many as the time

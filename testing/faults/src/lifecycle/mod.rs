@@ -1,4 +1,4 @@
-//! The life of an ensemble: an operator's steps on real servers, under faults. See `docs/internals/testing.md`, "Life cycles".
+//! The life of an ensemble: an operator's steps on real servers, under faults. See `docs/internals/fault-injection.md`, "Life cycles".
 
 mod approval;
 mod args;

@@ -140,7 +140,7 @@ impl FromStr for Step {
             ["fault", "all", text] => Step::Fault(Victim::All, condition(text)?),
             ["fault", id, text] => Step::Fault(Victim::Host(host(id)?), condition(text)?),
             ["settle"] => Step::Settle,
-            _ => return Err("unknown step; docs/internals/testing.md lists the steps".into()),
+            _ => return Err("unknown step; docs/internals/fault-injection.md lists the steps".into()),
         })
     }
 }

@@ -39,7 +39,7 @@ const DEFAULT_SEARCH: Duration = Duration::from_secs(60);
 ///
 /// Each seed is one run: a phase with faults, then a phase without faults in which the ensemble must recover. A run
 /// that violates a promise is printed with the command that reproduces it, and with a smaller run that fails in the
-/// same way. The exit code is 1 if a run failed and 2 if the arguments are invalid. See "The simulator" in
+/// same way. The exit code is 1 if a run failed and 2 if the arguments are invalid. See
 /// docs/internals/simulator.md.
 #[derive(Clone, Debug, Parser)]
 struct Arguments {

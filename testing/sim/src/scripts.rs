@@ -7,6 +7,7 @@ mod causes;
 mod expiry;
 mod leaders;
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
 use ostler_diagnosis::Cause;
@@ -42,16 +43,14 @@ fn run(servers: u8, script: impl Fn(&mut Script)) {
         let options =
             Options { servers, clients: 0, programs: 0, scenario: Scenario::Chaos, ..Options::new(seed) };
         let mut run = Script { world: World::new(options, Trace::new(true, false)) };
-        run.world.poll_sessions();
-        run.time_until("a healthy ensemble", |run| {
-            let world = &run.world;
-            world.leader().is_some() && world.steady_since() + micros(seconds(3)) < world.now
-        });
-        script(&mut run);
-        let faults_over = run.world.end_faults();
-        run.world.run_until(faults_over);
-        run.world.settle(faults_over, 0);
-        run.assert_promises();
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run.play(&script))) {
+            let lines: Vec<&str> = run.world.trace.tail().collect();
+            eprintln!(
+                "{}\nseed {seed}, {servers} servers",
+                lines[lines.len().saturating_sub(TAIL)..].join("\n")
+            );
+            resume_unwind(panic);
+        }
     }
 }
 
@@ -73,21 +72,20 @@ struct Script {
     world: World,
 }
 
-impl Drop for Script {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let lines: Vec<&str> = self.world.trace.tail().collect();
-            let Options { seed, servers, .. } = self.world.options;
-            eprintln!(
-                "{}\nseed {seed}, {servers} servers",
-                lines[lines.len().saturating_sub(TAIL)..].join("\n")
-            );
-        }
-    }
-}
-
-/// Time.
+/// The course of a run.
 impl Script {
+    fn play(&mut self, script: impl Fn(&mut Script)) {
+        self.world.poll_sessions();
+        self.time_until("a healthy ensemble", |Script { world }| {
+            world.leader().is_some() && world.steady_since() + micros(seconds(3)) < world.now
+        });
+        script(self);
+        let faults_over = self.world.end_faults();
+        self.world.run_until(faults_over);
+        self.world.settle(faults_over, 0);
+        self.assert_promises();
+    }
+
     #[track_caller]
     fn wait(&mut self, length: Duration) {
         self.world.run_until(self.world.now + micros(length));

@@ -1,6 +1,7 @@
 //! Replays every exchange recorded from Apache ZooKeeper (testing/testkit/golden) byte for byte: against a standalone
 //! server, and against a follower and the leader of an ensemble.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -89,8 +90,10 @@ impl Ensemble {
             .map(|(index, directory)| {
                 std::fs::write(directory.path().join("myid"), format!("{}\n", index + 1))
                     .map_err(|error| error.to_string())?;
-                let text =
-                    zoo_cfg(scenario, directory.path()) + "initLimit=10\nsyncLimit=5\n" + STEADY + &members;
+                let text = zoo_cfg(scenario, directory.path())
+                    + "initLimit=10\nsyncLimit=5\n4lw.commands.whitelist=mntr\n"
+                    + STEADY
+                    + &members;
                 let loaded = config::parse("zoo.cfg", text.as_bytes(), &Overrides::default())
                     .map_err(|error| error.to_string())?;
                 // Each start returns once all servers have connected.
@@ -115,11 +118,7 @@ impl Ensemble {
         let started = Instant::now();
         while started.elapsed() < PATIENCE {
             for server in &self.servers {
-                let mut answer = String::new();
-                let mut stream = TcpStream::connect(server.address()).map_err(|error| error.to_string())?;
-                stream.write_all(b"srvr").map_err(|error| error.to_string())?;
-                stream.read_to_string(&mut answer).map_err(|error| error.to_string())?;
-                if answer.contains(&format!("Mode: {role}\n")) {
+                if word(server.address(), "srvr").contains(&format!("Mode: {role}\n")) {
                     return Ok(server.address());
                 }
             }
@@ -132,6 +131,13 @@ impl Ensemble {
     }
 }
 
+fn word(address: SocketAddr, word: &str) -> String {
+    let (mut stream, mut answer) = (TcpStream::connect(address).expect("a running server"), String::new());
+    stream.write_all(word.as_bytes()).expect("an open connection");
+    stream.read_to_string(&mut answer).expect("an answer");
+    answer
+}
+
 /// Timeout for any step of the test.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -141,24 +147,33 @@ const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"
 /// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
 const OVERTAKEN: &str = "ping-and-xids";
 
-/// Plays each scenario to one server of a new ensemble. In a shared one, the expiry of an earlier session would take a zxid.
+/// Plays each scenario to one server of an ensemble. The next one with the same settings reuses it, unless a session remains, whose
+/// expiry would take a zxid.
 fn an_ensemble_answers_as_recorded(role: &str) {
+    let mut unused: BTreeMap<String, Ensemble> = BTreeMap::new();
     let (mut failures, mut frames, mut unlike) = (Vec::new(), 0, Vec::new());
     for file in recorded() {
         let name = file.file_stem().and_then(|name| name.to_str()).expect("a name").to_owned();
         let text = std::fs::read_to_string(&file).expect("a readable file");
-        let ensemble = Ensemble::start(&Scenario::parse(&text).expect("a scenario")).expect("an ensemble");
-        let played = ensemble.address(role).and_then(|address| {
-            golden::replay_as(Side::Ostler, address, &text).map_err(|failure| failure.to_string())
-        });
+        let scenario = Scenario::parse(&text).expect("a scenario");
+        let key = if scenario.fresh_server { name.clone() } else { format!("{:?}", scenario.settings) };
+        let ensemble =
+            unused.remove(&key).unwrap_or_else(|| Ensemble::start(&scenario).expect("an ensemble"));
+        let address = ensemble.address(role).expect("a server in this role");
+        let played = golden::replay_as(Side::Ostler, address, &text);
         match played {
             Ok(report) => frames += report.frames_compared,
             Err(_) if OF_ONE_SERVER.contains(&name.as_str()) => unlike.push(name),
             Err(_) if name == OVERTAKEN => {}
             Err(failure) => failures.push(format!("{name}: {failure}")),
         }
-        ensemble.stop();
+        if word(address, "mntr").contains("zk_global_sessions\t0\n") {
+            unused.insert(key, ensemble);
+        } else {
+            ensemble.stop();
+        }
     }
+    unused.into_values().for_each(Ensemble::stop);
     assert!(failures.is_empty(), "{} differ on a {role}:\n{}", failures.len(), failures.join("\n"));
     assert_eq!(unlike, OF_ONE_SERVER, "these differ in any ensemble");
     assert!(frames > 500, "only {frames} frames compared");

@@ -1,7 +1,7 @@
 //! Scripted scenarios: tests of rules about time, in virtual time.
 //!
-//! A script injects its own faults and drives its own clients. All checkers run as in any other run, and the seed only varies
-//! delays, clocks and limits.
+//! A script injects its own faults and drives its own clients. The checkers of clients, logs and states observe it, and the seed
+//! only varies delays, clocks and limits.
 
 mod causes;
 mod expiry;
@@ -149,8 +149,7 @@ impl Script {
     fn isolate(&mut self, server: usize, length: Duration) {
         let until = self.world.now + micros(length);
         for peer in self.servers().into_iter().filter(|&peer| peer != server) {
-            self.world.block(server, peer, until);
-            self.world.block(peer, server, until);
+            self.world.block_both(server, peer, until);
         }
         self.world.trouble(until);
     }

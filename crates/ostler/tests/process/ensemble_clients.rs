@@ -67,7 +67,7 @@ fn a_session_moves_to_another_server_with_its_ephemerals() {
 /// Without a quorum, a server cannot determine whether a session has moved: the write waits for a while, and then the
 /// connection closes. The simulator's scripts test long outages.
 #[test]
-fn without_a_majority_connections_close_and_sessions_live_on() {
+fn without_a_majority_connections_close_and_the_session_resumes_afterwards() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], FAST_ELECTIONS);
     let timeout = Duration::from_secs(30);

@@ -188,11 +188,11 @@ fn servers_of_the_first_release_are_upgraded_and_then_authenticate() {
 }
 
 #[test]
-fn a_paused_leader_breaks_no_promise() {
+fn a_leader_that_is_paused_for_longer_than_the_session_timeout_breaks_no_promise() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[]);
+    let dev = Dev::start(dir.path(), &["tickTime=500"]);
     let arguments =
-        ["--action", "stop-leader", "--rounds", "1", "--stop", "2", "--session-timeout-ms", "30000"];
+        ["--action", "stop-leader", "--rounds", "1", "--stop", "5", "--session-timeout-ms", "4000"];
     dev.failover(&arguments);
 }
 

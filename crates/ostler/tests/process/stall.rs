@@ -26,10 +26,13 @@ fn a_paused_server_notices_the_pause_and_expires_no_waiting_session() {
         let (leaving, _) = Client::connect(server.address, &options).await.unwrap();
         waiting.create("/waiting", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         leaving.create("/leaving", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
+        for client in [&waiting, &leaving] {
+            client.ping().await.unwrap();
+        }
         server.signal(Signal::STOP);
         let reply = waiting.start(&Request::Ping).await;
         leaving.disconnect().await;
-        tokio::time::sleep(TIMEOUT * 3 / 2).await;
+        tokio::time::sleep(TIMEOUT * 5 / 2).await;
         server.signal(Signal::CONT);
         let options = ConnectOptions { resume: Some(leaving.session().clone()), ..options };
         let (returned, _) = Client::connect(server.address, &options).await.unwrap();

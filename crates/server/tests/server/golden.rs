@@ -147,18 +147,17 @@ const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"
 /// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
 const OVERTAKEN: &str = "ping-and-xids";
 
-/// Plays each scenario to one server of an ensemble. The next one with the same settings reuses it, unless a session remains, whose
-/// expiry would take a zxid.
+/// Plays each scenario to one server of an ensemble. The next scenario with the same settings reuses the ensemble, unless a session
+/// remains, whose expiry would take a zxid.
 fn an_ensemble_answers_as_recorded(role: &str) {
-    let mut unused: BTreeMap<String, Ensemble> = BTreeMap::new();
+    let mut idle: BTreeMap<String, Ensemble> = BTreeMap::new();
     let (mut failures, mut frames, mut unlike) = (Vec::new(), 0, Vec::new());
     for file in recorded() {
         let name = file.file_stem().and_then(|name| name.to_str()).expect("a name").to_owned();
         let text = std::fs::read_to_string(&file).expect("a readable file");
         let scenario = Scenario::parse(&text).expect("a scenario");
         let key = if scenario.fresh_server { name.clone() } else { format!("{:?}", scenario.settings) };
-        let ensemble =
-            unused.remove(&key).unwrap_or_else(|| Ensemble::start(&scenario).expect("an ensemble"));
+        let ensemble = idle.remove(&key).unwrap_or_else(|| Ensemble::start(&scenario).expect("an ensemble"));
         let address = ensemble.address(role).expect("a server in this role");
         let played = golden::replay_as(Side::Ostler, address, &text);
         match played {
@@ -168,12 +167,12 @@ fn an_ensemble_answers_as_recorded(role: &str) {
             Err(failure) => failures.push(format!("{name}: {failure}")),
         }
         if word(address, "mntr").contains("zk_global_sessions\t0\n") {
-            unused.insert(key, ensemble);
+            idle.insert(key, ensemble);
         } else {
             ensemble.stop();
         }
     }
-    unused.into_values().for_each(Ensemble::stop);
+    idle.into_values().for_each(Ensemble::stop);
     assert!(failures.is_empty(), "{} differ on a {role}:\n{}", failures.len(), failures.join("\n"));
     assert_eq!(unlike, OF_ONE_SERVER, "these differ in any ensemble");
     assert!(frames > 500, "only {frames} frames compared");

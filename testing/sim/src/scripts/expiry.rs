@@ -22,7 +22,7 @@ fn a_silent_session_expires_after_its_timeout() {
                 assert!(run.is_alive(frozen) && run.is_alive(gone));
                 run.wait(SLACK);
                 assert!(!run.is_alive(frozen) && !run.is_alive(gone));
-                assert_eq!(run.reconnects(healthy), 0);
+                assert!(run.is_connected(healthy) && run.reconnects(healthy) == 0);
             }
         });
     }

@@ -162,7 +162,7 @@ impl Core {
             self.close_interval(now);
             let view = self.publish_service(now);
             self.place_leader(&view);
-        } else if self.service.next_report == MonoTime::ZERO || self.has_disk_caught_up(now) {
+        } else if self.service.next_report == MonoTime::ZERO || self.observe_catch_up(now) {
             self.publish_service(now);
         }
         if is_new_interval || now >= self.service.next_report {

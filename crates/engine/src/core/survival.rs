@@ -60,8 +60,8 @@ impl DiskLags {
 }
 
 impl Core {
-    /// Whether a disk has caught up since the lags were last observed.
-    pub(super) fn has_disk_caught_up(&mut self, now: MonoTime) -> bool {
+    /// Observes the lags while a disk is catching up. Returns whether one has caught up.
+    pub(super) fn observe_catch_up(&mut self, now: MonoTime) -> bool {
         let before = self.disk_lags.catching_up();
         if before > 0 {
             self.observe_lags(now);

@@ -20,7 +20,7 @@ use crate::tls_stream::{TlsSession, TlsStream};
 
 /// A completed handshake that still needs host name verification.
 pub(super) struct PendingLookup {
-    /// Dropped before the socket.
+    /// The first field, so that it is dropped before a client can see the socket close.
     pub(super) progress: Option<InProgress>,
     pub(super) stream: std::net::TcpStream,
     pub(super) peer: SocketAddr,

@@ -10,3 +10,5 @@ pub mod linearizability;
 pub mod ports;
 pub mod settings;
 pub mod skip;
+pub mod wait;
+pub mod words;

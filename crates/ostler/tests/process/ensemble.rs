@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 use ostler_testkit::ports::Ports;
 use ostler_testkit::settings::STEADY;
+use ostler_testkit::words::four_letter_word;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{WAIT_TIMEOUT, command, run, text, until, wait_for};
+use crate::server::{COMMON_SETTINGS, WAIT_TIMEOUT, command, run, text, until, wait_for};
 use crate::small_disk::{SmallDisk, ballast};
 
 /// `super:secret`.
@@ -139,8 +139,7 @@ impl Ensemble {
     pub fn write_config(&self, id: u8, settings: &str) {
         self.create_data_dir(id);
         let text = format!(
-            "dataDir={}\nadmin.enableServer=false\npreAllocSize=1024\nmaxClientCnxns=0\n4lw.commands.whitelist=*\nreconfigEnabled=true\n\
-             DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{STEADY}maxSessionTimeout=60000\n{settings}\n",
+            "dataDir={}\n{COMMON_SETTINGS}{STEADY}reconfigEnabled=true\nDigestAuthenticationProvider.superDigest={SUPER_DIGEST}\n{settings}\n",
             self.data_dir(id).display()
         );
         std::fs::write(self.config_file(id), text).unwrap();
@@ -286,15 +285,7 @@ impl Ensemble {
 
     /// Returns the reply to a four-letter word, or an empty string if there is none.
     pub fn word(&self, id: u8, word: &str) -> String {
-        let ask = || {
-            let mut socket = TcpStream::connect(self.address(id))?;
-            socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
-            socket.write_all(word.as_bytes())?;
-            let mut answer = String::new();
-            socket.read_to_string(&mut answer)?;
-            std::io::Result::Ok(answer)
-        };
-        ask().unwrap_or_default()
+        four_letter_word(self.address(id), word).unwrap_or_default()
     }
 
     /// The mode that a server reports, if it serves.

@@ -1,6 +1,5 @@
 //! A server running as a child process.
 
-use std::fmt::Debug;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,11 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ostler_client::connection::{Client, ConnectOptions, Session};
+use ostler_testkit::wait::{Polled, next_pause};
+pub use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// Timeout for events that must happen. Only a bug makes a test reach it.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The settings of every server. Sessions may have the timeout [`WAIT_TIMEOUT`].
+pub const COMMON_SETTINGS: &str = "admin.enableServer=false\npreAllocSize=1024\nmaxClientCnxns=0\n4lw.commands.whitelist=*\nmaxSessionTimeout=60000\n";
 
 /// A server, killed with the test if it still runs.
 pub struct Server {
@@ -28,8 +29,7 @@ pub struct Server {
 /// A configuration file in `dir` with its data there too.
 pub fn write_config(dir: &Path, settings: &str) -> PathBuf {
     let text = format!(
-        "dataDir={}\nadmin.enableServer=false\nclientPortAddress=127.0.0.1\nclientPort=0\npreAllocSize=1024\nmaxClientCnxns=0\n\
-         4lw.commands.whitelist=*\nmaxSessionTimeout=60000\n{settings}\n",
+        "dataDir={}\n{COMMON_SETTINGS}clientPortAddress=127.0.0.1\nclientPort=0\n{settings}\n",
         dir.join("data").display()
     );
     let path = dir.join("zoo.cfg");
@@ -158,49 +158,6 @@ impl Drop for Server {
     }
 }
 
-/// The result of one poll: `true`, `Some` or `Ok` ends the wait. An `Err` describes the state, for the message of a timeout.
-pub trait Polled {
-    type Value;
-
-    fn into_result(self) -> Result<Self::Value, String>;
-}
-
-impl Polled for bool {
-    type Value = ();
-
-    fn into_result(self) -> Result<(), String> {
-        self.then_some(()).into_result()
-    }
-}
-
-impl<T> Polled for Option<T> {
-    type Value = T;
-
-    fn into_result(self) -> Result<T, String> {
-        self.ok_or_else(String::new)
-    }
-}
-
-impl<T, E: Debug> Polled for Result<T, E> {
-    type Value = T;
-
-    fn into_result(self) -> Result<T, String> {
-        self.map_err(|state| format!(": {state:#?}"))
-    }
-}
-
-/// Polls until `poll` succeeds, and returns its value.
-#[track_caller]
-pub fn wait_for<P: Polled>(what: &str, mut poll: impl FnMut() -> P) -> P::Value {
-    let started = Instant::now();
-    loop {
-        match poll().into_result() {
-            Ok(value) => return value,
-            Err(state) => std::thread::sleep(next_pause(started, what, &state)),
-        }
-    }
-}
-
 /// As [`wait_for`], but lets the other tasks of the runtime run, for example those that send heartbeats.
 pub async fn until<P: Polled>(what: &str, mut poll: impl AsyncFnMut() -> P) -> P::Value {
     let started = Instant::now();
@@ -213,14 +170,6 @@ pub async fn until<P: Polled>(what: &str, mut poll: impl AsyncFnMut() -> P) -> P
             Err(state) => tokio::time::sleep(next_pause(started, what, &state)).await,
         }
     }
-}
-
-/// Fails the test after [`WAIT_TIMEOUT`]. The pauses grow with the wait, because polls take the CPU from the servers.
-#[track_caller]
-fn next_pause(started: Instant, what: &str, state: &str) -> Duration {
-    let waited = started.elapsed();
-    assert!(waited < WAIT_TIMEOUT, "timed out waiting for {what}{state}");
-    (waited / 20).clamp(Duration::from_millis(2), Duration::from_millis(100))
 }
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {

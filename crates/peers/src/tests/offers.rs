@@ -1,6 +1,7 @@
 //! Servers that can dial, but cannot be dialed.
 
 use ostler_testkit::ports::Ports;
+use ostler_testkit::wait::wait_for;
 
 use super::*;
 
@@ -142,16 +143,8 @@ fn an_older_release_gets_no_offer_and_the_log_names_the_server_that_cannot_be_re
         (Server::with(settings, myself(1), PeerStatus::Member), start(myself(2)), ClosedPort::new());
     port.hide(&two, &one);
     log.wait("this server can connect to server 1, but that server does not connect in return");
-    wait_until("the report", || two.peers.one_way() == [1.into()]);
+    wait_for("the report", || two.peers.one_way() == [1.into()]);
     assert_eq!(one.peers.connected(), []);
     one.peers.set_targets(vec![two.target()]);
-    wait_until("the end of the report", || two.peers.one_way().is_empty());
-}
-
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < TEST_TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    wait_for("the end of the report", || two.peers.one_way().is_empty());
 }

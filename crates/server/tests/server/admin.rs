@@ -7,14 +7,13 @@ use std::time::Duration;
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_server::config::{self, Overrides};
 use ostler_server::{RestoreOptions, Server};
+use ostler_testkit::wait::WAIT_TIMEOUT;
 use ostler_tls::{Authority, StoreFile, TlsSettings, rustls};
 use ostler_types::{Acl, CreateMode, Perms, open_acl};
 use serde_json::{Value, json};
 
 /// Digest of the super user, whose password is `test`.
 const SUPER: &str = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
-/// Timeout for events that must happen. Only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(settings: &str) -> (Server, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
@@ -52,7 +51,7 @@ impl Reply {
 /// Sends a request with these header lines, and reads to the end.
 fn request(address: SocketAddr, request: &str, headers: &str) -> Reply {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let text = format!("{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(text.as_bytes()).unwrap();
     let mut answer = Vec::new();

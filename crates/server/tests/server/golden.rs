@@ -2,16 +2,17 @@
 //! server, and against a follower and the leader of an ensemble.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
 use ostler_testkit::golden::{self, Scenario, Side};
 use ostler_testkit::ports::Ports;
 use ostler_testkit::settings::STEADY;
+use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use ostler_testkit::words::four_letter_word;
 
 /// Returns a scenario's settings as a zoo.cfg for an empty directory.
 fn zoo_cfg(scenario: &Scenario, data_dir: &Path) -> String {
@@ -106,7 +107,7 @@ impl Ensemble {
             .collect::<Result<_, _>>()?;
         for server in &servers {
             let started = Instant::now();
-            if !server.wait_until_serving(|| started.elapsed() > PATIENCE) {
+            if !server.wait_until_serving(|| started.elapsed() > WAIT_TIMEOUT) {
                 return Err("the ensemble does not serve".into());
             }
         }
@@ -114,32 +115,17 @@ impl Ensemble {
     }
 
     /// The address of the leader, or of a follower.
-    fn address(&self, role: &str) -> Result<SocketAddr, String> {
-        let started = Instant::now();
-        while started.elapsed() < PATIENCE {
-            for server in &self.servers {
-                if word(server.address(), "srvr").contains(&format!("Mode: {role}\n")) {
-                    return Ok(server.address());
-                }
-            }
-        }
-        Err(format!("nobody is the {role}"))
+    fn address(&self, role: &str) -> SocketAddr {
+        let has_role = |address: &SocketAddr| {
+            four_letter_word(*address, "srvr").unwrap().contains(&format!("Mode: {role}\n"))
+        };
+        wait_for(&format!("a {role}"), || self.servers.iter().map(Server::address).find(has_role))
     }
 
     fn stop(self) {
         self.servers.into_iter().for_each(Server::stop);
     }
 }
-
-fn word(address: SocketAddr, word: &str) -> String {
-    let (mut stream, mut answer) = (TcpStream::connect(address).expect("a running server"), String::new());
-    stream.write_all(word.as_bytes()).expect("an open connection");
-    stream.read_to_string(&mut answer).expect("an answer");
-    answer
-}
-
-/// Timeout for any step of the test.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Expected differences in an ensemble, in ZooKeeper as in Ostler: `/zookeeper/config` has a transaction, members and
 /// version -1, and a reconfig depends on permissions.
@@ -158,7 +144,7 @@ fn an_ensemble_answers_as_recorded(role: &str) {
         let scenario = Scenario::parse(&text).expect("a scenario");
         let key = if scenario.fresh_server { name.clone() } else { format!("{:?}", scenario.settings) };
         let ensemble = idle.remove(&key).unwrap_or_else(|| Ensemble::start(&scenario).expect("an ensemble"));
-        let address = ensemble.address(role).expect("a server in this role");
+        let address = ensemble.address(role);
         let played = golden::replay_as(Side::Ostler, address, &text);
         match played {
             Ok(report) => frames += report.frames_compared,
@@ -166,7 +152,7 @@ fn an_ensemble_answers_as_recorded(role: &str) {
             Err(_) if name == OVERTAKEN => {}
             Err(failure) => failures.push(format!("{name}: {failure}")),
         }
-        if word(address, "mntr").contains("zk_global_sessions\t0\n") {
+        if four_letter_word(address, "mntr").unwrap().contains("zk_global_sessions\t0\n") {
             idle.insert(key, ensemble);
         } else {
             ensemble.stop();

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_server::config::{self, Overrides};
 use ostler_server::{Server, StartError};
+use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use ostler_testkit::words::four_letter_word;
 use ostler_types::{CreateMode, open_acl};
 
 const PROMETHEUS: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
-/// Timeout for events that must happen. Only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(settings: &str) -> Result<(Server, tempfile::TempDir), StartError> {
     let dir = tempfile::tempdir().unwrap();
@@ -34,7 +34,7 @@ fn serve(settings: &str) -> (Server, SocketAddr, tempfile::TempDir) {
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream
 }
 
@@ -57,11 +57,7 @@ fn scrape(address: SocketAddr) -> Exposition {
 }
 
 fn word(server: &Server, word: &str) -> String {
-    let mut stream = connect(server.address());
-    stream.write_all(word.as_bytes()).unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    text
+    four_letter_word(server.address(), word).unwrap()
 }
 
 /// A strictly parsed Prometheus text exposition, format version 0.0.4.
@@ -183,11 +179,14 @@ async fn reads_and_writes_are_counted_by_namespace() {
     }
     client.get_data("/a\"pp/x", false).await.unwrap();
     let sample = |name: &str| format!(r#"{name}{{key="a\"pp"}}"#);
-    let since = Instant::now();
-    while !scrape(metrics).samples.get(&sample("read_per_namespace_sum")).is_some_and(|bytes| *bytes > 0.0) {
-        assert!(since.elapsed() < PATIENCE, "{:?}", scrape(metrics).samples);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_for("the size of the read", || {
+        let samples = scrape(metrics).samples;
+        if samples.get(&sample("read_per_namespace_sum")).is_some_and(|bytes| *bytes > 0.0) {
+            Ok(())
+        } else {
+            Err(samples)
+        }
+    });
     let all = scrape(metrics);
     for (name, requests) in [("read_per_namespace", 1.0), ("write_per_namespace", 2.0)] {
         assert_eq!((&*all.types[name], all.value(&sample(&format!("{name}_count")))), ("summary", requests));
@@ -209,7 +208,6 @@ async fn ends_of_sessions_are_counted_by_cause() {
     let session_timeout = Duration::from_secs(4);
     let (silent, _events) =
         Client::connect(server.address(), &ConnectOptions { session_timeout, ..options }).await.unwrap();
-    let since = Instant::now();
     let is_counted = |exposition: &Exposition| {
         [
             "ostler_sessions_ended_total{key=\"closed\"}",
@@ -221,10 +219,10 @@ async fn ends_of_sessions_are_counted_by_cause() {
         .iter()
         .all(|sample| exposition.value(sample) == 1.0)
     };
-    while !is_counted(&scrape(metrics)) {
-        assert!(since.elapsed() < PATIENCE, "{:?}", scrape(metrics).samples);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_for("both ends", || {
+        let exposition = scrape(metrics);
+        if is_counted(&exposition) { Ok(()) } else { Err(exposition.samples) }
+    });
     drop(silent);
     server.stop();
 }

@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::net::TcpStream;
 
+use ostler_testkit::wait::wait_for;
 use ostler_types::Xid;
 use ostler_wire::Request;
 
-use super::support::{Random, TestServer, Wire, connect_request, create_with, wait_for};
+use super::support::{Random, TestServer, Wire, connect_request, create_with};
 
 #[test]
 fn random_bytes_at_the_port_from_many_connections() {

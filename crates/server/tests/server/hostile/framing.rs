@@ -1,5 +1,6 @@
 //! Tests of frame lengths and boundaries.
 
+use ostler_testkit::wait::wait_for;
 use ostler_types::{ErrorCode, SessionId};
 use ostler_wire::Request;
 
@@ -142,7 +143,7 @@ fn a_busy_connection_without_a_session_is_closed() {
         Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
         Ok(_) => false,
     };
-    super::support::wait_for("the slow one to be closed", || {
+    wait_for("the slow one to be closed", || {
         dripping.send(&[0]);
         closed(&mut dripping, &mut byte)
     });

@@ -1,9 +1,10 @@
 //! Tests of attaching, moving and closing sessions over real sockets.
 
+use ostler_testkit::wait::wait_for;
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::{ConnectRequest, OpCode, Request};
 
-use super::support::{TestServer, Wire, create, wait_for};
+use super::support::{TestServer, Wire, create};
 
 #[test]
 fn an_attach_closes_the_connection_that_had_the_session() {

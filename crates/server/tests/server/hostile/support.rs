@@ -2,18 +2,16 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
+use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use ostler_testkit::words::four_letter_word;
 use ostler_types::{SessionId, Xid, Zxid};
 use ostler_wire::{
     AclEntry, ConnectRequest, ConnectResponse, Create, CreateForm, OpCode, ReplyHeader, Request, frame,
 };
 use tempfile::TempDir;
-
-/// Timeout for events that must happen. Only a failing test reaches it.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server on a port and in a directory of its own.
 pub struct TestServer {
@@ -58,11 +56,7 @@ impl TestServer {
 
     /// The answer to a four-letter word.
     pub fn word(&self, word: &str) -> String {
-        let mut wire = Wire::open(self.address);
-        wire.send(word.as_bytes());
-        let mut text = String::new();
-        wire.stream.read_to_string(&mut text).unwrap();
-        text
+        four_letter_word(self.address, word).unwrap()
     }
 
     /// Returns a metric from `mntr`.
@@ -97,14 +91,6 @@ fn serve(dir: &TempDir, settings: &str) -> Server {
     Server::start(loaded.config).unwrap()
 }
 
-pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < PATIENCE, "waited for {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// A raw client connection.
 pub struct Wire {
     pub stream: TcpStream,
@@ -118,7 +104,7 @@ impl Wire {
     pub fn open(address: SocketAddr) -> Wire {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         Wire { stream, input: vec![], session: SessionId::NONE, password: vec![0; 16], timeout_ms: 0 }
     }
 

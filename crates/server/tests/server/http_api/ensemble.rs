@@ -5,9 +5,10 @@ use std::time::Duration;
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_testkit::ports::Ports;
 use ostler_testkit::settings::STEADY;
+use ostler_testkit::wait::wait_for;
 use serde_json::{Value, json};
 
-use super::support::{SUPER, World, block_on, wait_for};
+use super::support::{SUPER, World, block_on};
 
 /// Three servers that have formed an ensemble.
 fn form(ports: &Ports) -> Vec<World> {

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::test_writer::{WritingSession, create};
 use ostler_tree::{Command, KeeperOperation, Operation, State};
@@ -11,7 +12,7 @@ use ostler_types::Slot;
 use parking_lot::{RwLockUpgradableReadGuard, RwLockWriteGuard};
 use serde_json::json;
 
-use super::support::{PATIENCE, Reply, World, wait_for};
+use super::support::{Reply, World};
 
 const CHILDREN: usize = 1_000;
 /// How long the delete pauses. Release 0.3.0 stopped waiting after two seconds.
@@ -96,7 +97,7 @@ fn no_response_shows_half_of_a_recursive_delete() {
 
 fn send_word(world: &World, word: &str) -> TcpStream {
     let mut stream = TcpStream::connect(world.server.address()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.write_all(word.as_bytes()).unwrap();
     stream
 }

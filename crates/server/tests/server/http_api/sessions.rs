@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectOptions};
+use ostler_testkit::wait::wait_for;
 use ostler_types::{CreateMode, open_acl};
 use serde_json::{Value, json};
 
-use super::support::{SUPER, World, block_on, wait_for};
+use super::support::{SUPER, World, block_on};
 
 /// Timeout of the sessions that are meant to expire. The server drops a handshake that waits for a third of it.
 const SHORT: Duration = Duration::from_secs(4);

@@ -2,14 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
+use ostler_testkit::wait::WAIT_TIMEOUT;
 use serde_json::Value;
 
-/// Timeout for events that must happen. Only a failing test reaches it.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 /// Authorization header of the super user.
@@ -78,7 +76,7 @@ impl World {
     /// Like [`send`](Self::send), but leaves the response unread.
     pub fn begin(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let length = body.len();
         let head = format!(
@@ -125,15 +123,6 @@ impl World {
 /// Percent-encodes text for a URL.
 pub fn encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02x}")).collect()
-}
-
-#[track_caller]
-pub fn wait_for(what: &str, mut has_come: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !has_come() {
-        assert!(began.elapsed() < PATIENCE, "waited too long for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 pub fn block_on<T>(work: impl Future<Output = T>) -> T {

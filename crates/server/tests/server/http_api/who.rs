@@ -1,8 +1,9 @@
 //! Tests authentication and authorization over HTTP.
 
+use ostler_testkit::wait::wait_for;
 use serde_json::{Value, json};
 
-use super::support::{SUPER, World, wait_for};
+use super::support::{SUPER, World};
 
 fn cookie(head: &str) -> String {
     let line = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect("a cookie");

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
+use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use ostler_testkit::words::four_letter_word;
 use ostler_tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ostler_tls::{Authority, StoreFile, TlsSettings};
 use ostler_types::{SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request};
 
-/// Timeout for events that must happen. Only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(86_400);
 
 pub struct Secured {
@@ -61,15 +61,9 @@ impl Secured {
     /// Sends a four-letter word in plaintext and returns the reply.
     pub fn word(&self, word: &str) -> String {
         // Connections of earlier words count against the limit until the server notices that they are closed.
-        for _ in 0..500 {
-            let (mut stream, mut text) = (tcp(self.server.address()), String::new());
-            if let Ok(1..) = stream.write_all(word.as_bytes()).and_then(|()| stream.read_to_string(&mut text))
-            {
-                return text;
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("{word} gets no answer");
+        wait_for(&format!("a reply to {word}"), || {
+            four_letter_word(self.server.address(), word).ok().filter(|reply| !reply.is_empty())
+        })
     }
 
     /// Returns a metric from `mntr`.
@@ -81,9 +75,7 @@ impl Secured {
 
     /// Waits until a metric from `mntr` has this value.
     pub fn await_figure(&self, name: &str, value: i64) {
-        while self.figure(name) != value {
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for(&format!("{name} to be {value}"), || self.figure(name) == value);
     }
 }
 
@@ -101,7 +93,7 @@ pub fn client(authority: &Authority, name: Option<&str>, trust: &Path) -> Arc<Cl
 
 pub fn tcp(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.set_nodelay(true).unwrap();
     stream
 }

@@ -1,50 +1,12 @@
 //! `ostler dev`: supervises server processes and never leaves them running.
 
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
-
 use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{WAIT_TIMEOUT, block_on, command, run, text, wait_for};
-
-/// A running `ostler dev --json`, stopped with the test.
-struct Dev {
-    child: Child,
-    news: BufReader<ChildStdout>,
-}
-
-impl Dev {
-    fn start(dir: &Path, arguments: &[&str]) -> Dev {
-        let mut command = command();
-        command.args(["dev", "--json", "--dir"]).arg(dir).args(arguments);
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let news = BufReader::new(child.stdout.take().unwrap());
-        Dev { child, news }
-    }
-
-    /// Returns the next line of output.
-    fn news(&mut self) -> Value {
-        let mut line = String::new();
-        self.news.read_line(&mut line).unwrap();
-        serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line:?}: {error}"))
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        // The servers exit when their standard input closes.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
+use crate::dev_process::Dev;
+use crate::server::{WAIT_TIMEOUT, block_on, run, text, wait_for};
 
 async fn client(address: &str) -> Client {
     let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
@@ -57,8 +19,7 @@ fn pid(server: &Value) -> Pid {
 
 #[test]
 fn a_killed_server_is_restarted_and_all_stop_on_a_signal() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "1", "--set", "tickTime=500"]);
+    let mut dev = Dev::start(&["--servers", "1", "--set", "tickTime=500"]);
     let all = dev.news();
     let server = &all["servers"][0];
     let address = all["connection_string"].as_str().unwrap();
@@ -80,15 +41,14 @@ fn a_killed_server_is_restarted_and_all_stop_on_a_signal() {
     });
 
     dev.signal(Signal::TERM);
-    assert_eq!(dev.child.wait().unwrap().code(), Some(0));
+    assert_eq!(dev.wait_for_exit(), Some(0));
     let log = std::fs::read_to_string(server["log_file"].as_str().unwrap()).unwrap();
     assert!(log.trim_end().ends_with("stopped"), "{log}");
 }
 
 #[test]
 fn with_tls_it_prints_how_to_connect() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "3", "--tls"]);
+    let mut dev = Dev::start(&["--servers", "3", "--tls"]);
     let all = dev.news();
     let (address, file) =
         (all["connection_string"].as_str().unwrap(), all["client_configuration"].as_str().unwrap());
@@ -105,12 +65,11 @@ fn with_tls_it_prints_how_to_connect() {
 
 #[test]
 fn members_without_a_port_in_plain_text_leave_and_join() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "3", "--tls"]);
+    let mut dev = Dev::start(&["--servers", "3", "--tls"]);
     let all = dev.news();
     let first = all["servers"][0]["client_address"].as_str().unwrap();
     let access = ["--server", first, "--client-configuration", all["client_configuration"].as_str().unwrap()];
-    let auth = dir.path().join("super.txt");
+    let auth = dev.path("super.txt");
     let ask = |words: &[&str]| {
         let output = run(&[words, &access].concat());
         assert_eq!(output.status.code(), Some(0), "{words:?}: {}", text(&output.stderr));
@@ -128,20 +87,18 @@ fn members_without_a_port_in_plain_text_leave_and_join() {
 
 #[test]
 fn a_server_is_left_down_when_that_is_asked_for() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "1", "--no-restart"]);
+    let mut dev = Dev::start(&["--servers", "1", "--no-restart"]);
     kill_process(pid(&dev.news()["servers"][0]), Signal::KILL).unwrap();
     assert_eq!(dev.news()["restarts"], false);
-    assert_eq!(dev.child.wait().unwrap().code(), Some(1), "no server is left");
+    assert_eq!(dev.wait_for_exit(), Some(1), "no server is left");
 }
 
 #[test]
 fn no_server_outlives_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "1"]);
+    let mut dev = Dev::start(&["--servers", "1"]);
     let log = dev.news()["servers"][0]["log_file"].as_str().unwrap().to_owned();
     dev.signal(Signal::KILL);
-    dev.child.wait().unwrap();
+    dev.wait_for_exit();
     let ended = || std::fs::read_to_string(&log).unwrap().trim_end().ends_with("stopped");
     wait_for("the server to stop", ended);
     assert!(std::fs::read_to_string(&log).unwrap().contains("standard input was closed"));
@@ -164,12 +121,11 @@ fn a_server_that_cannot_start_is_named() {
 /// `ostler dev` writes a configuration for each server, which a server must be able to read.
 #[test]
 fn every_server_gets_a_configuration_of_the_same_ensemble() {
-    let dir = tempfile::tempdir().unwrap();
     let arguments = ["--servers", "3", "--observers", "1", "--set", "snapCount=77"];
-    let dev = Dev::start(dir.path(), &arguments);
-    wait_for("the plan", || dir.path().join("ensemble.json").exists());
+    let dev = Dev::start(&arguments);
+    wait_for("the plan", || dev.path("ensemble.json").exists());
     let configuration = |id: u8| {
-        let file = dir.path().join(format!("server-{id}/zoo.cfg"));
+        let file = dev.file(id, "zoo.cfg");
         let output = run(&["serve", file.to_str().unwrap(), "--print-config"]);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         serde_json::from_slice::<Value>(&output.stdout).unwrap()["settings"].clone()
@@ -187,13 +143,11 @@ fn every_server_gets_a_configuration_of_the_same_ensemble() {
         let port = settings["clientPort"].to_string();
         assert!(first[format!("server.{id}")].as_str().unwrap().ends_with(&format!(";127.0.0.1:{port}")));
     }
-    drop(dev);
 }
 
 #[test]
 fn a_client_of_the_proxy_survives_the_loss_of_every_server_in_turn() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--servers", "3", "--proxy", "0"]);
+    let mut dev = Dev::start(&["--servers", "3", "--proxy", "0"]);
     let all = dev.news();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let options = ConnectOptions { session_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
@@ -207,7 +161,7 @@ fn a_client_of_the_proxy_survives_the_loss_of_every_server_in_turn() {
     }
 
     dev.signal(Signal::TERM);
-    assert_eq!(dev.child.wait().unwrap().code(), Some(0));
+    assert_eq!(dev.wait_for_exit(), Some(0));
     let log = std::fs::read_to_string(all["proxy"]["log_file"].as_str().unwrap()).unwrap();
     assert!(log.contains("moved"), "{log}");
 }

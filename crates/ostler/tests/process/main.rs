@@ -10,6 +10,7 @@ mod content;
 mod deletions;
 mod descriptors;
 mod dev;
+mod dev_process;
 mod disk_full;
 mod drill;
 mod edited_lines;

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use ostler_tls::Authority;
 
-use crate::ensemble_failover::{Dev, SLOW_TICK, assert_clients_unaffected};
+use crate::dev_process::Dev;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 #[test]
 fn tls_is_enabled_server_by_server_without_affecting_clients() {
-    let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[SLOW_TICK]);
+    let dev = Dev::three_servers(&[]);
     let authority = Authority::new("An ensemble", HOUR).unwrap();
-    let trust = dir.path().join("trust.pem");
+    let trust = dev.path("test-trust.pem");
     fs::write(&trust, authority.trust_pem()).unwrap();
     for id in 1..=3 {
         let file = dev.file(id, "server.pem");
@@ -29,8 +28,7 @@ fn tls_is_enabled_server_by_server_without_affecting_clients() {
             dev.set(id, "sslQuorum", connects);
             dev.set(id, "portUnification", is_unified);
         }
-        let restart_each = ["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"];
-        assert_clients_unaffected(&dev.failover(&restart_each));
+        dev.assert_unnoticed("restart-each", "1");
     }
     for id in 1..=3 {
         let log = fs::read_to_string(dev.file(id, "server.log")).unwrap();

@@ -51,12 +51,9 @@ fn three_servers_grow_to_five_and_shrink_again() {
     restart_with(&mut ensemble, 1, &five);
     wait_for_srvr(&ensemble, 1, DIFFER);
     ensemble.wait_for_log(1, "they take effect once 2 of the 3 voters run with the same edited lines");
-    wait_for("the warning in the status", || {
-        let status = run(&["status", &ensemble.address(1).to_string()]);
-        let warns = text(&status.stdout).contains("server.N lines differ");
-        assert!(!warns || status.status.success(), "a readiness probe must not stall the rolling restart");
-        warns
-    });
+    let status = run(&["status", "--timeout", "60000", &ensemble.address(1).to_string()]);
+    assert!(text(&status.stdout).contains("server.N lines differ"), "{status:?}");
+    assert!(status.status.success(), "a readiness probe must not stall the rolling restart: {status:?}");
     wait_for("permission to restart the next server", || succeeds(&ensemble, "upgrade-check", 2));
     assert_eq!(ensemble.members(1), three);
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::content::files;
 use crate::ensemble::Ensemble;
 use crate::ensemble_disks::{compare, write};
-use crate::server::{block_on, wait_for};
+use crate::server::block_on;
 
 /// Small limits, so that there are several segments and snapshots.
 const SETTINGS: &str = "preAllocSize=64\nsnapCount=200\nautopurge.purgeInterval=1";
@@ -56,12 +56,8 @@ fn a_member_with_a_corrupt_log_resyncs_from_its_peers() {
     assert!(ensemble.log(down).contains(&format!("{} is corrupt at offset 128", segment.display())));
     let [kept] = &aside(&data_dir)[..] else { panic!("{:?}", aside(&data_dir)) };
     assert!(kept.join(segment.file_name().unwrap()).exists(), "the evidence is kept");
-    wait_for("the warning", || {
-        ensemble.word(down, "srvr").contains("Warning: the data of this server could not be used")
-    });
-    wait_for("the metric", || {
-        ensemble.word(down, "mntr").contains("zk_ostler_data_set_aside_timestamp_seconds")
-    });
+    assert!(ensemble.word(down, "srvr").contains("Warning: the data of this server could not be used"));
+    assert!(ensemble.word(down, "mntr").contains("zk_ostler_data_set_aside_timestamp_seconds"));
     assert!(!data_dir.join("ostler.lost").exists(), "it is an ordinary member again");
     block_on(async {
         write(&ensemble.client(down).await, "after", 10).await;

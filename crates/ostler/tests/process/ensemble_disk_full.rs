@@ -110,7 +110,7 @@ fn a_full_server_sends_its_clients_elsewhere_unless_all_are_full() {
         // The snapshots fail at once, and again after 5 s, which is longer than the delay before draining.
         wait_for("a second snapshot", || ensemble.log(full).matches("snapshot failed").count() >= 2);
         assert!(own.exists("/kept", false).await.unwrap().is_some());
-        wait_for("all to be ready", || (1..=3).all(|id| readiness(id) == 200));
+        assert_eq!([1, 2, 3].map(readiness), [200; 3]);
 
         for id in (1..=3).filter(|&id| id != full) {
             std::fs::remove_file(ensemble.ballast(id)).unwrap();

@@ -33,8 +33,10 @@ fn wait_for_cause(ensemble: &Ensemble, through: u8, session: SessionId, expected
         Some(explain(ensemble, through, session)).filter(|told| told["life"]["state"] == "ended")
     });
     let cause = &told["diagnosis"]["cause"];
-    // On a very busy machine the servers really do stall.
-    let has_stalled = cause == "server_stalled" && told["life"]["stalls"] != serde_json::json!([]);
+    // On a very busy machine the servers really do stall. The simulator's scripts test the causes of expiries exactly.
+    let has_stalled = cause == "server_stalled"
+        && told["life"]["stalls"] != serde_json::json!([])
+        && !["closed_by_client", "killed_by_operator"].contains(&expected);
     assert!(cause == expected || has_stalled, "not {expected}: {told:#}");
     told
 }

@@ -464,7 +464,7 @@ impl Server {
         let compared = snapshot_index(&recovered);
         let membership = recovered.membership(!self.is_standalone());
         let Recovered { data_dir, state, log, log_tail, replayed, snapshots: store, offer, .. } = recovered;
-        let replicator = self.replicator(log_tail, offer, membership, random)?;
+        let replicator = self.replicator(log_tail, offer, membership, queue_bytes, random)?;
         let now = self.clock.now(at);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         state.write().set_history_limits(self.bounds.history);
@@ -578,6 +578,7 @@ impl Server {
         mut log_tail: LogTail,
         offer: Option<SnapshotOffer>,
         membership: Nodes,
+        queue_bytes: usize,
         random: &mut Random,
     ) -> Result<Replicator, String> {
         if self.forgets_votes {
@@ -590,7 +591,8 @@ impl Server {
         let settings = ostler_replication::Settings {
             seed,
             keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },
-            message_bytes: scaled(usual.message_bytes).max(MIN_MESSAGE_BYTES),
+            // As on a real server, the send queue holds several messages.
+            message_bytes: scaled(usual.message_bytes).clamp(MIN_MESSAGE_BYTES, queue_bytes / 4),
             backlog_bytes: self.bounds.backlog_bytes.unwrap_or(usual.backlog_bytes),
             ..usual
         };

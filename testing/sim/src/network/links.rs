@@ -124,6 +124,20 @@ impl NetworkPath {
         if self.narrow.0 > now { self.narrow.1 } else { WIDE }
     }
 
+    /// Returns whether a send queue of `room` bytes accepts a frame. An empty one accepts any. Frames that arrive before `horizon` have
+    /// left the queue, unless the path is blocked.
+    fn has_room(&self, class: Class, bytes: usize, room: usize, horizon: Micros, now: Micros) -> bool {
+        let fits = |delayed: usize| {
+            let queued = delayed + self.unsent.unsent_bytes(class);
+            queued == 0 || queued + bytes <= room
+        };
+        let delayed =
+            self.in_flight.iter().rev().take_while(|it| it.at >= horizon || self.blocked_until >= now);
+        // The first test only saves time.
+        fits(self.bytes_in_flight[class as usize])
+            || fits(delayed.filter(|it| Class::of(&it.bytes) == class).map(|it| it.bytes.len()).sum())
+    }
+
     /// Returns whether the path was blocked at any time after `since`.
     pub(crate) fn is_held_up(&self, since: Micros) -> bool {
         self.blocked_until > since
@@ -213,13 +227,7 @@ impl World {
         let class =
             if self.options.plant == Some(Plant::HeartbeatsQueued) { Class::Bulk } else { Class::of(&bytes) };
         let path = self.links.path(from, to);
-        // An empty queue accepts any frame. Frames in transit have left the queue, and a high-latency path always has
-        // some.
-        let waits = |last: &Frame| last.at >= now + distance || path.blocked_until >= now;
-        let delayed =
-            if path.in_flight.back().is_some_and(waits) { path.bytes_in_flight[class as usize] } else { 0 };
-        let queued = delayed + path.unsent.unsent_bytes(class);
-        if queued > 0 && queued + bytes.len() > room {
+        if !path.has_room(class, bytes.len(), room, now + distance, now) {
             return false;
         }
         let is_twice = path.twice_until > now && bytes.get(1).is_some_and(|kind| TWICE.contains(kind));
@@ -569,5 +577,31 @@ impl World {
                 self.lose_link(peer, server);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_in_transit_take_no_room_in_the_send_queue() {
+        let bytes = Bytes::from(vec![0; 600]);
+        let (class, mut path) = (Class::of(&bytes), NetworkPath::default());
+        for at in [100, 200] {
+            path.bytes_in_flight[class as usize] += bytes.len();
+            path.in_flight.push_back(Frame {
+                at,
+                link: 1,
+                node: NodeId(1),
+                incarnation: 0,
+                bytes: bytes.clone(),
+            });
+        }
+        let fits = |path: &NetworkPath, bytes, horizon| path.has_room(class, bytes, 1_000, horizon, 50);
+        assert!(fits(&path, 400, 150) && !fits(&path, 401, 150), "one frame is delayed");
+        assert!(fits(&path, 5_000, 250), "the queue is empty");
+        path.blocked_until = 60;
+        assert!(!fits(&path, 1, 250), "both frames wait");
     }
 }

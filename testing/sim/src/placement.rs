@@ -14,8 +14,8 @@ const POLL_US: Micros = 100_000;
 const REACTION_US: Micros = 4 * SECOND;
 /// Time for the 3 s after which a drained server serves again, an election, and the clients' next attempts.
 const LAST_RESORT_US: Micros = 12 * SECOND;
-/// A crash at a disk operation counts as a fault for 20 s, even if it is still pending when the faults end.
-const RECOVERY_US: Micros = 30 * SECOND;
+/// Time for an ensemble to become healthy after the faults.
+const RECOVERY_US: Micros = 12 * SECOND;
 /// Longer than the 5 s after which a server of higher priority would take over.
 const PLACED_US: Micros = 8 * SECOND;
 

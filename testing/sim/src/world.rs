@@ -141,6 +141,8 @@ pub(crate) struct World {
     pub(crate) is_quiet: bool,
     /// The end of the last fault of servers or their network.
     pub(crate) trouble_until: Micros,
+    /// The time until which a fault that waits for an operation of a server counts as trouble.
+    pub(crate) armed_until: Micros,
     /// The earliest time of the next flood during faults.
     pub(crate) next_flood: Micros,
     pub(crate) reach: Coverage,
@@ -192,6 +194,7 @@ impl World {
             is_calm: false,
             is_quiet: false,
             trouble_until: 0,
+            armed_until: 0,
             next_flood: 2_000_000,
             reach: Coverage::default(),
             outcome: Outcome::default(),

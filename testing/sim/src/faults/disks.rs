@@ -41,7 +41,7 @@ impl World {
         let operation = self.faults.random.below(most);
         self.servers[server].may_fail = true;
         self.servers[server].disk.fail_at(operation, ostler_storage::Fault::Eio);
-        self.trouble(self.now + 20 * SECOND);
+        self.note_armed_fault();
         true
     }
 

@@ -225,6 +225,7 @@ impl World {
         self.note(format_args!("calm"));
         self.is_calm = true;
         self.links.heal();
+        self.armed_until = 0;
         let now = self.now;
         let mut over = self.links.blocked_until().max(now);
         for server in 0..self.servers.len() {
@@ -250,7 +251,7 @@ impl World {
 
     /// Returns the time since which servers and network have had no faults, except the scenario's permanent ones.
     pub(crate) fn steady_since(&self) -> Micros {
-        let since = self.trouble_until + self.options.scenario.slack_us();
+        let since = self.trouble_until.max(self.armed_until) + self.options.scenario.slack_us();
         if self.is_steady() { since.min(self.now) } else { self.now }
     }
 
@@ -270,6 +271,12 @@ impl World {
     pub(crate) fn trouble(&mut self, until: Micros) {
         self.trouble_until = self.trouble_until.max(until);
         self.promises.diagnosis.trouble(self.now, until);
+    }
+
+    /// Notes a fault that strikes at a later operation of a server, unless [`end_faults`](Self::end_faults) cancels it.
+    fn note_armed_fault(&mut self) {
+        self.armed_until = self.now + 20 * SECOND;
+        self.promises.diagnosis.trouble(self.now, self.armed_until);
     }
 
     pub(crate) fn fault(&mut self, fault: Fault) {

@@ -37,7 +37,7 @@ impl World {
         let server = self.some_server();
         let left = self.faults.random.below(40);
         self.servers[server].dies_after = Some(left);
-        self.trouble(self.now + 20 * SECOND);
+        self.note_armed_fault();
         self.servers[server].process.is_some()
     }
 
@@ -50,7 +50,7 @@ impl World {
         let most = self.faults.random.pick(&[5, 40, 300]);
         let operation = self.faults.random.below(most);
         self.servers[server].disk.fail_at(operation, ostler_storage::Fault::Crash);
-        self.trouble(self.now + 20 * SECOND);
+        self.note_armed_fault();
         true
     }
 

@@ -87,12 +87,7 @@ impl World {
                 self.servers[leader].paused_until = until;
                 self.promises.expiry.pauses(leader, self.now, until);
             }
-            Loss::Links => {
-                for peer in (0..servers).filter(|&peer| peer != leader) {
-                    self.block(leader, peer, until);
-                    self.block(peer, leader, until);
-                }
-            }
+            Loss::Links => self.isolate(leader, until),
             Loss::Stop => {
                 self.send_to_core(leader, CoreMessage::HandOver);
                 return None;

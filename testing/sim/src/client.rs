@@ -126,8 +126,10 @@ pub(crate) struct Client {
     idler: Option<idlers::Idler>,
     /// Set if the client takes part in floods, or is a probe.
     role: Option<workload::Role>,
-    /// If a script drives the client, the servers to which it connects. Otherwise empty.
-    script_servers: Vec<usize>,
+    /// The servers to which it connects; all if empty.
+    servers: Vec<usize>,
+    /// Set if a script drives the client. It then keeps its timeout, and reconnects soon.
+    is_scripted: bool,
     /// The last byte of its IP address.
     host: u8,
 }
@@ -172,7 +174,8 @@ impl Client {
             doubts: in_doubt::Doubts::default(),
             idler: None,
             role: None,
-            script_servers: Vec::new(),
+            servers: Vec::new(),
+            is_scripted: false,
             host: HOST,
         };
         client.table = Table::of(client.who());
@@ -200,10 +203,6 @@ impl Client {
             .chain(all)
             .chain(own)
             .collect()
-    }
-
-    fn is_scripted(&self) -> bool {
-        !self.script_servers.is_empty()
     }
 
     fn is_super(&self) -> bool {
@@ -355,10 +354,9 @@ impl World {
 
     fn ask_session(&mut self, client: usize) {
         self.give_session_up(client);
-        let servers = self.servers.len() as u64;
-        let server = match &self.clients[client] {
-            state if state.is_scripted() => self.random.pick(&state.script_servers),
-            state => state.probed_server().unwrap_or_else(|| self.random.below(servers) as usize),
+        let server = match &self.clients[client].servers[..] {
+            [] => self.random.below(self.servers.len() as u64) as usize,
+            servers => self.random.pick(servers),
         };
         let socket = self.client_connects(client, server);
         let timeout_ms = self.next_timeout(client);
@@ -394,7 +392,7 @@ impl World {
     fn next_timeout(&mut self, client: usize) -> u32 {
         let now = self.clients[client].timeout_ms;
         let shortest = self.shortest_timeout_ms(client);
-        if self.clients[client].is_scripted() || !self.random.chance(25) {
+        if self.clients[client].is_scripted || !self.random.chance(25) {
             return now.max(shortest);
         }
         let next = match client {
@@ -444,7 +442,7 @@ impl World {
         let state = &self.clients[client];
         let longest = match &state.idler {
             Some(idler) if idler.is_slow && !self.is_calm => state.timeout_us() * 2,
-            _ if state.mark.client == SLOW && !state.is_scripted() => state.timeout_us() * 9 / 10,
+            _ if state.mark.client == SLOW && !state.is_scripted => state.timeout_us() * 9 / 10,
             _ => 300_000,
         };
         let retry = self.now + self.random.between(1_000, longest);

@@ -145,13 +145,8 @@ impl Script {
         assert!(self.world.pause(server, micros(length)), "the server is down or paused");
     }
 
-    /// Drops all traffic between a server and the others.
     fn isolate(&mut self, server: usize, length: Duration) {
-        let until = self.world.now + micros(length);
-        for peer in self.servers().into_iter().filter(|&peer| peer != server) {
-            self.world.block_both(server, peer, until);
-        }
-        self.world.trouble(until);
+        self.world.isolate(server, self.world.now + micros(length));
     }
 
     fn slow_disk(&mut self, server: usize, fsync: Duration, length: Duration) {

@@ -131,8 +131,6 @@ pub(crate) struct Server {
     pub(crate) forgets_votes: bool,
     /// Set if the server keeps enough log that a slightly lagging follower needs no snapshot.
     pub(crate) remembers_log: bool,
-    /// Set where several clusters exist, whose session ids would otherwise be equal.
-    pub(crate) has_random_first_boot: bool,
     /// Number of further effects after which the process crashes.
     pub(crate) dies_after: Option<u64>,
     /// The session records that were last saved, and the disk that holds them.
@@ -358,7 +356,6 @@ impl Server {
             remembers_log: false,
             dies_after: None,
             saved_records: None,
-            has_random_first_boot: false,
         }
     }
 
@@ -508,10 +505,9 @@ impl Server {
             recorder: recorder.clone(),
             audit: None,
         };
-        let mut replica = Replica::new(settings, state.clone(), inboxes).after_replay(replayed);
-        if self.has_random_first_boot {
-            replica = replica.with_random_first_boot(self.node.0);
-        }
+        let replica = Replica::new(settings, state.clone(), inboxes)
+            .after_replay(replayed)
+            .with_random_first_boot(self.node.0);
         let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
             placement: PlacementSettings {

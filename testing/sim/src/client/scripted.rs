@@ -12,7 +12,8 @@ impl Client {
     pub(crate) fn scripted(number: usize, servers: &[usize], timeout_ms: u32, random: &mut Random) -> Client {
         Client {
             timeout_ms,
-            script_servers: servers.to_vec(),
+            servers: servers.to_vec(),
+            is_scripted: true,
             idler: Some(Idler::default()),
             is_linearizable: false,
             may_read_only: false,
@@ -22,7 +23,7 @@ impl Client {
     }
 
     pub(crate) fn restrict_to(&mut self, servers: &[usize]) {
-        self.script_servers = servers.to_vec();
+        self.servers = servers.to_vec();
     }
 }
 

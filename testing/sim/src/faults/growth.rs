@@ -24,7 +24,6 @@ impl World {
         for server in 0..self.servers.len() {
             let machine = &mut self.servers[server];
             machine.lines.clear();
-            machine.has_random_first_boot = true;
             (machine.is_installed, machine.is_uninitialized) = (server == FIRST, server != FIRST);
             if server == FIRST {
                 machine.create_standalone(cluster).expect("a new disk can be used");

@@ -10,6 +10,14 @@ impl World {
         self.block(b, a, until);
     }
 
+    /// Drops all traffic between a server and the others.
+    pub(crate) fn isolate(&mut self, server: usize, until: Micros) {
+        for peer in (0..self.servers.len()).filter(|&peer| peer != server) {
+            self.block_both(server, peer, until);
+        }
+        self.trouble(until);
+    }
+
     pub(super) fn inject_block(&mut self) -> bool {
         let Some((server, other)) = self.two_servers() else { return false };
         let length = self.faults.length();

@@ -25,7 +25,14 @@ const NARROW_US: Micros = 5 * SECOND;
 impl Client {
     pub(crate) fn probe(number: usize, server: usize, random: &mut Random) -> Client {
         let usual = Client::new(number, random);
-        Client { role: Some(Role::Probe { server }), host: HOST, keeper: None, may_read_only: false, ..usual }
+        Client {
+            role: Some(Role::Probe { server }),
+            servers: vec![server],
+            host: HOST,
+            keeper: None,
+            may_read_only: false,
+            ..usual
+        }
     }
 
     /// Returns the only server to which a probe connects.

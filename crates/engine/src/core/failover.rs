@@ -1,10 +1,10 @@
-//! Fast elections after the leader's process has exited, or its disk has stalled.
+//! Fast elections in a new cluster, and after the leader's process has exited, or its disk has stalled.
 
 use super::{CoreEffect, CoreError, CoreNotice};
 use crate::placement::TransferReason;
 use ostler_replication::PeerMessage;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, Term};
+use ostler_types::{LogIndex, NodeId, Term};
 
 /// Delay between the campaigns of successive servers when latency is low. Otherwise the delay is the shortest election
 /// timeout.
@@ -14,22 +14,39 @@ const CAMPAIGN_STAGGER_MS: Millis = Millis(30);
 /// apply.
 const CAMPAIGNS: u8 = 4;
 
-/// Campaigns that this server has scheduled because the leader's process has exited.
+/// The last index and the term of a server that has never taken part in an election.
+const BOOTSTRAPPED: (LogIndex, Term) = (LogIndex(1), Term(1));
+
+/// Campaigns that this server has scheduled because it knows that there is no leader.
 pub(super) struct Campaigns {
-    /// The leader that exited.
-    gone: NodeId,
+    /// The leader that exited, if there was one.
+    gone: Option<NodeId>,
     /// Time of this server's next campaign.
     pub(super) next: MonoTime,
     left: u8,
 }
 
 impl super::Core {
-    /// Schedules this server's campaigns. The servers campaign one after another to avoid split votes.
     pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: MonoTime) {
         self.replicator.leader_exited();
+        self.schedule_campaigns(Some(leader), now);
+        self.campaign_if_due(now);
+    }
+
+    /// Follows a new link. A new cluster has no leader to wait for. If only this server is new, the others refuse its pre-vote.
+    pub(super) fn campaign_if_new(&mut self, now: MonoTime) {
+        if (self.replicator.last_index(), self.replicator.term()) == BOOTSTRAPPED && self.campaigns.is_none()
+        {
+            // The delay is for the other links, and for the one in the opposite direction.
+            self.schedule_campaigns(None, now + CAMPAIGN_STAGGER_MS);
+        }
+    }
+
+    /// Schedules this server's campaigns from `start` on. The servers campaign one after another to avoid split votes.
+    fn schedule_campaigns(&mut self, gone: Option<NodeId>, start: MonoTime) {
         let me = self.replicator.node_id();
         let mut voters = self.replicator.membership().voters;
-        voters.retain(|&node| node != leader);
+        voters.retain(|&node| Some(node) != gone);
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Rotate the order with each term.
             let position = (rank + self.replicator.term().0 as usize) % voters.len();
@@ -37,9 +54,8 @@ impl super::Core {
             // A server that would pass leadership on lets the others try first.
             let position =
                 position + if placement.priority == 0 || placement.is_drained { voters.len() } else { 0 };
-            let next = now + position as u64 * self.campaign_stagger();
-            self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
-            self.campaign_if_due(now);
+            let next = start + position as u64 * self.campaign_stagger();
+            self.campaigns = Some(Campaigns { gone, next, left: CAMPAIGNS });
         }
     }
 
@@ -57,7 +73,7 @@ impl super::Core {
     }
 
     pub(super) fn is_from_dead_leader(&self, node: NodeId, term: Term) -> bool {
-        let is_gone = self.campaigns.as_ref().is_some_and(|campaigns| campaigns.gone == node);
+        let is_gone = self.campaigns.as_ref().is_some_and(|campaigns| campaigns.gone == Some(node));
         is_gone && term == self.replicator.term() && self.links.get(&node).is_some_and(|link| !link.up)
     }
 

@@ -402,6 +402,19 @@ fn every_follower_campaigns_after_the_leader_exits() {
 }
 
 #[test]
+fn a_new_cluster_elects_its_first_leader_before_an_election_timeout() {
+    for dead in [None, Some(1), Some(2), Some(3)] {
+        let mut world = World::new(3);
+        world.dead.extend(dead);
+        for _ in 0..12 {
+            world.now += Millis(10);
+            world.settle();
+        }
+        assert_eq!(world.cores.iter().filter(|core| core.is_leader()).count(), 1, "without {dead:?}");
+    }
+}
+
+#[test]
 fn a_candidate_that_was_too_early_campaigns_again() {
     for early in 2..=3 {
         let mut world = World::led_by_first(3);

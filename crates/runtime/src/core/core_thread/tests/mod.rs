@@ -171,7 +171,11 @@ impl Server {
         let on_restored = &mut || {};
         let mut loader = StateLoader::new(7, options, &ostler_tree::snapshot::Sequential, on_restored);
         let data = dir.recover_into(ExpectIdentity::OrCreate(identity), options, &mut loader).unwrap();
-        let Recovered { log, log_tail, snapshots, .. } = loader.finish(dir, data).unwrap();
+        let Recovered { log, mut log_tail, snapshots, .. } = loader.finish(dir, data).unwrap();
+        if peers.is_some() && !voters.is_empty() {
+            // In the first term every voter would campaign.
+            log_tail.hard_state.term = 2;
+        }
         let resources = Arc::new(ResourceLimits::new(&config.listen, None, MonoTime::ZERO));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);

@@ -478,7 +478,7 @@ impl Replica {
                     unreachable!("handshakes are numbered when there is a lane");
                 };
                 *last_number += 1;
-                debug_assert!(*last_number <= LANE_NUMBERS, "invariant 5b: session ids are never reused");
+                assert!(*last_number <= LANE_NUMBERS, "invariant 5b: session ids are never reused");
                 let (boot, number) = (*boot, *last_number);
                 let secret_hash = secret_hash.unwrap_or_else(|| {
                     let session = ostler_tree::session_id(server, boot, number as u32);

@@ -204,7 +204,7 @@ impl Core {
 
     /// Begins a snapshot of the state at the last applied entry.
     fn start_snapshot(&mut self, is_ahead_of_log: bool) {
-        debug_assert!(!self.is_within_entry(), "invariant 16: a snapshot starts between two entries");
+        assert!(!self.is_within_entry(), "invariant 16: a snapshot starts between two entries");
         self.snapshot_running = true;
         self.replica.set_snapshot_running(true);
         self.is_snapshot_requested = false;

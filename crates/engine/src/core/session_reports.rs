@@ -265,7 +265,7 @@ impl Core {
             let may_serve =
                 if self.leader.is_some() { self.expansion.is_complete } else { self.complete_expansion(now) };
             if may_serve && !self.status.diverged && !self.status.removed {
-                debug_assert!(
+                assert!(
                     commit <= self.applied,
                     "invariant 8b: contact counts only once its commit index is applied"
                 );

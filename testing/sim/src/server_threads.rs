@@ -9,8 +9,8 @@ use ostler_engine::{
 use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_replication::LogReadOutcome;
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
-use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{SessionId, Xid};
 use ostler_wire::frame::{self, Scan};
 use ostler_wire::proxy::NOTICE_XID;
 
@@ -667,7 +667,7 @@ impl World {
     }
 
     /// Checks that an ended session is served only for as long as its server may be unaware of the end.
-    fn check_session_service(&mut self, socket: usize) -> CheckResult {
+    fn check_session_service(&mut self, socket: usize, output: &[u8]) -> CheckResult {
         let session = self.sockets[socket].session;
         let checkers = &mut self.promises;
         // Data that waited for the window may be of any age.
@@ -676,8 +676,11 @@ impl World {
                 // A later connection of the session may have negotiated another timeout.
                 let lease =
                     lease_us(self.sockets[socket].timeout_ms.unwrap_or(row.timeout_ms), self.slowness);
-                // A connection waits as long again for a renewal, and meanwhile gets the replies that precede its own close.
-                let waits = if row.end.is_some_and(|end| end.by_client) { lease } else { 0 };
+                // A connection waits as long again for a renewal. Meanwhile it gets what precedes the end in the log: events, and
+                // the replies before its own close.
+                let is_earlier = row.end.is_some_and(|end| end.by_client)
+                    || has_only(output, &[NOTICE_XID, Xid::NOTIFICATION]);
+                let waits = if is_earlier { lease } else { 0 };
                 checkers.expiry.served(session, self.now, lease + waits + SLACK_US)
             }
             _ => Ok(()),
@@ -714,8 +717,9 @@ impl World {
             // Results applied before a pause are still sent after it, along with the close of the connection. The
             // freshness checker covers reads.
             let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
-            if (!has_paused || closed.is_none()) && !are_notices(&bytes) {
-                let result = self.check_session_service(socket);
+            // Notices to a proxy, such as the reason for a close, serve no client.
+            if (!has_paused || closed.is_none()) && !has_only(&bytes, &[NOTICE_XID]) {
+                let result = self.check_session_service(socket, &bytes);
                 self.check(result);
             }
             self.server_sends(socket, bytes);
@@ -756,10 +760,10 @@ impl World {
     }
 }
 
-/// Whether these bytes hold only notices to a proxy, such as the reason for a close. They serve no client.
-fn are_notices(mut bytes: &[u8]) -> bool {
+/// Whether these bytes hold only whole frames with these xids.
+fn has_only(mut bytes: &[u8], xids: &[Xid]) -> bool {
     while let Scan::Frame(payload) = frame::scan(bytes, usize::MAX)
-        && bytes[payload.clone()].starts_with(&NOTICE_XID.0.to_be_bytes())
+        && xids.iter().any(|xid| bytes[payload.clone()].starts_with(&xid.0.to_be_bytes()))
     {
         bytes = &bytes[payload.end..];
     }

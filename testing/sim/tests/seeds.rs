@@ -129,6 +129,11 @@ fn a_majority_is_lost_only_when_there_is_an_ensemble() {
 }
 
 #[test]
+fn a_lagging_server_sends_earlier_events_while_a_connection_waits_for_its_lease() {
+    keeps_its_promises(Options { servers: 5, ..Options::of(Scenario::FlakyNetwork, 63000999) });
+}
+
+#[test]
 fn a_fault_waits_for_its_trigger_and_a_reseed_keeps_earlier_events() {
     let aim: TriggeredFault = "crash@lead.0+1000".parse().unwrap();
     let options = Options { faults_ms: 6_000, aims: [aim].into(), ..Options::of(Scenario::Calm, 12) };

@@ -11,6 +11,7 @@ use ostler_replication::LogReadOutcome;
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{SessionId, Xid};
+use ostler_wire::ReplyHeader;
 use ostler_wire::frame::{self, Scan};
 use ostler_wire::proxy::NOTICE_XID;
 
@@ -678,8 +679,10 @@ impl World {
                     lease_us(self.sockets[socket].timeout_ms.unwrap_or(row.timeout_ms), self.slowness);
                 // A connection waits as long again for a renewal. Meanwhile it gets what precedes the end in the log: events, and
                 // the replies before its own close.
-                let is_earlier = row.end.is_some_and(|end| end.by_client)
-                    || has_only(output, &[NOTICE_XID, Xid::NOTIFICATION]);
+                let is_earlier = row.end.is_some_and(|end| {
+                    let is_event = |it: &ReplyHeader| it.xid == Xid::NOTIFICATION && it.zxid.0 <= end.zxid;
+                    end.by_client || has_only(output, |header| is_notice(header) || is_event(header))
+                });
                 let waits = if is_earlier { lease } else { 0 };
                 checkers.expiry.served(session, self.now, lease + waits + SLACK_US)
             }
@@ -717,8 +720,7 @@ impl World {
             // Results applied before a pause are still sent after it, along with the close of the connection. The
             // freshness checker covers reads.
             let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
-            // Notices to a proxy, such as the reason for a close, serve no client.
-            if (!has_paused || closed.is_none()) && !has_only(&bytes, &[NOTICE_XID]) {
+            if (!has_paused || closed.is_none()) && !has_only(&bytes, is_notice) {
                 let result = self.check_session_service(socket, &bytes);
                 self.check(result);
             }
@@ -760,10 +762,15 @@ impl World {
     }
 }
 
-/// Whether these bytes hold only whole frames with these xids.
-fn has_only(mut bytes: &[u8], xids: &[Xid]) -> bool {
+/// Whether a frame is a notice to a proxy, such as the reason for a close. It serves no client.
+fn is_notice(header: &ReplyHeader) -> bool {
+    header.xid == NOTICE_XID
+}
+
+/// Whether these bytes hold only whole frames that `matches` accepts.
+fn has_only(mut bytes: &[u8], matches: impl Fn(&ReplyHeader) -> bool) -> bool {
     while let Scan::Frame(payload) = frame::scan(bytes, usize::MAX)
-        && xids.iter().any(|xid| bytes[payload.clone()].starts_with(&xid.0.to_be_bytes()))
+        && ReplyHeader::decode(&bytes[payload.clone()]).is_ok_and(|(header, _)| matches(&header))
     {
         bytes = &bytes[payload.end..];
     }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use ostler_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use ostler_testkit::words::four_letter_word;
 use ostler_tree::incremental_apply::{self, StateLock};
 use ostler_tree::test_writer::{WritingSession, create};
 use ostler_tree::{Command, KeeperOperation, Operation, State};
@@ -111,7 +112,7 @@ fn text_of(mut stream: TcpStream) -> String {
 #[test]
 fn four_letter_words_show_the_previous_state_during_a_recursive_delete() {
     let world = &idle_world("4lw.commands.whitelist=mntr,conf,hash");
-    let word = |word: &str| text_of(send_word(world, word));
+    let word = |word: &str| four_letter_word(world.server.address(), word).unwrap();
     let usage = || {
         let text = word("mntr");
         let line = text.lines().find(|line| line.contains("quota_count_usage")).expect("there is a quota");
@@ -140,7 +141,10 @@ fn ruok_does_not_wait_behind_a_dump() {
     let midway = || {
         dump = Some(send_word(world, "dump"));
         // The first may overtake the dump on another I/O thread.
-        assert_eq!(["ruok"; 3].map(|word| text_of(send_word(world, word))), ["imok"; 3]);
+        assert_eq!(
+            ["ruok"; 3].map(|word| four_letter_word(world.server.address(), word).unwrap()),
+            ["imok"; 3]
+        );
     };
     let mut applier = Applier { guard: Some(state.write()), midway: Some(midway) };
     incremental_apply::apply(&mut applier, &delete, &mut Vec::new());

@@ -145,6 +145,18 @@ impl Core {
         members.difference(server, &lines).filter(|_| !self.expansion.is_complete).map(|_| lines)
     }
 
+    /// Whether the pending change follows lines that this sole voter's file no longer has.
+    pub(super) fn follows_outdated_lines(&self, members: &Membership) -> bool {
+        let is_listed = |lines: &ServerLines| {
+            let listed = self.settings.own_members.iter().map(|(&id, member)| (id, member.spec.role));
+            lines.iter().map(|(&id, line)| (id, line.role)).eq(listed)
+        };
+        !self.expansion.is_complete
+            && !self.settings.is_standalone
+            && members.voters.iter().eq([&self.replicator.node_id()])
+            && members.pending_lines().is_some_and(|lines| !is_listed(&lines))
+    }
+
     /// Returns the other voters in this server's lines.
     fn listed_voters(&self) -> impl Iterator<Item = ServerId> {
         let others = self.settings.own_members.iter().filter(|(_, member)| member.node.is_none());

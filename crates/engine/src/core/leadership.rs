@@ -173,6 +173,10 @@ impl Core {
             return;
         }
         let begun = members.pending.as_ref().map(|pending| pending.begun);
+        if self.follows_outdated_lines(members) {
+            drop(state);
+            return self.abandon(begun, now);
+        }
         if self.must_delay_expansion(members, now) {
             drop(state);
             if begun.is_none() {

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use ostler_types::member::ServerSpec;
-use ostler_types::{ServerId, Slot};
+use ostler_types::{ServerId, SessionId, Slot};
 
-use super::{Member, Membership};
+use super::{Member, Membership, PendingChange};
 
 /// The `server.N` lines of one file.
 pub type ServerLines = BTreeMap<ServerId, ServerSpec>;
@@ -31,6 +31,16 @@ impl Membership {
     /// Returns the lines of the present members, or of the target of a pending change.
     pub fn lines_of(&self, members: &BTreeMap<Slot, Member>) -> ServerLines {
         members.iter().map(|(&slot, member)| (self.id_of(slot), member.spec.clone())).collect()
+    }
+
+    /// Returns the target of the pending change, if that follows edited lines.
+    pub fn pending_lines(&self) -> Option<ServerLines> {
+        match &self.pending.as_ref()?.change {
+            PendingChange::Reconfig { id, target } if id.session == SessionId::NONE => {
+                Some(self.lines_of(target))
+            }
+            PendingChange::Reconfig { .. } | PendingChange::Replace { .. } => None,
+        }
     }
 
     /// Compares the file of the server `own` with the members.

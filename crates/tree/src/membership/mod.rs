@@ -170,12 +170,16 @@ impl Membership {
     }
 
     /// Returns how many more nodes must vote before they are as many as a majority of the voting members, or of the target of the
-    /// pending change. This is 0 except while a single server expands, or a member's disk is replaced.
+    /// pending change. This is 0 except while a single server expands, or a member's disk is replaced. The lines of a sole voter
+    /// count only once they are in effect, because its file may have changed again.
     pub fn voters_short_of_majority(&self) -> usize {
         let short = |members: &BTreeMap<Slot, Member>| {
             let majority = members.values().filter(|member| member.spec.votes()).count() / 2 + 1;
             majority.saturating_sub(self.voters.len())
         };
+        if self.voters.len() == 1 && self.pending_lines().is_some() {
+            return short(&self.members);
+        }
         short(&self.members).min(short(&self.wanted()))
     }
 

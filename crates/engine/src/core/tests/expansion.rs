@@ -124,6 +124,31 @@ fn corrected_lines_replace_the_adopted_ones_with_and_without_reconfig() {
 }
 
 #[test]
+fn a_correction_that_was_interrupted_counts_only_if_the_file_still_has_it() {
+    for (listed, serves) in [(&[1][..], true), (&[1, 2, 3], false), (&[1, 2], false)] {
+        let mut world = restarted_with(3, true);
+        pass(&mut world, Millis(2_000));
+        restart_with(&mut world, &[1], true);
+        let members = |world: &mut World| world.core(1).replica.state().read().membership().clone();
+        world.settle();
+        while members(&mut world).members.len() > 1 {
+            world.pass(TICK_MS);
+        }
+        // The entry that finishes the change never reaches the disk.
+        let disk = world.disks.get_mut(&1).unwrap();
+        disk.entries.pop();
+        disk.hard_state.commit = disk.hard_state.commit.min(disk.entries.last().unwrap().index.0);
+        restart_with(&mut world, listed, true);
+        let state = founded(&[1].into(), 1).0.replica.state().clone();
+        crate::replay(&state, &world.disks[&1].entries).unwrap();
+        assert!(state.read().membership().pending_lines().is_some());
+        pass(&mut world, Millis(3_000));
+        assert_eq!(serving(&world), [serves], "{listed:?}");
+        assert_eq!(members(&mut world).members.len(), if serves { 1 } else { 3 }, "{listed:?}");
+    }
+}
+
+#[test]
 fn a_single_server_that_is_listed_as_an_observer_does_not_serve() {
     for adopts_all_lines in [true, false] {
         let mut world = restarted_with(3, adopts_all_lines);

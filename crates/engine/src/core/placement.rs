@@ -145,8 +145,11 @@ impl Core {
         let view = self.publish_service(now);
         let slow = self.settings.placement.slow_request;
         let own = view.member(view.own).map_or(Millis::ZERO, |own| own.report.times.total());
-        let is_healthy =
-            |other: &MemberService| other.fault.is_none() && other.report.times.total() < slow.max(2 * own);
+        // A new leader goes by the reports, as it did a moment ago as a follower.
+        let is_healthy = |other: &MemberService| {
+            (other.fault.is_none() || self.awaits_first_answer(other, now))
+                && other.report.times.total() < slow.max(2 * own)
+        };
         if is_drained && !self.settings.placement.is_drained && !view.alternatives().any(is_healthy) {
             return false;
         }

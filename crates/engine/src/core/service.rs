@@ -34,7 +34,7 @@ pub(super) struct QuorumTimers {
     /// From a report or a confirmation round until the resulting commit index is applied.
     pub(super) confirmation: Gauge,
     /// The time at which the leader became known.
-    since: MonoTime,
+    pub(super) since: MonoTime,
 }
 
 #[derive(Debug, Default)]

@@ -15,6 +15,9 @@ const LAG_INTERVALS: usize = 2;
 /// A disk that has fallen behind must keep up for this long, so that one at the limit does not alternate.
 const RECOVERY_MS: Millis = Millis(5_000);
 
+/// Time after an election within which a healthy follower acknowledges the first entry.
+const FIRST_ANSWER_MS: Millis = Millis(1_000);
+
 /// The progress of the disks that this server knows: its own, and on the leader those of all linked members.
 #[derive(Debug, Default)]
 pub(super) struct DiskLags {
@@ -82,6 +85,14 @@ impl Core {
             lags.disks
                 .insert(node, known.remove(&node).unwrap_or_default().next(durable, lags.committed, now));
         }
+    }
+
+    /// Whether the only fault of `member` is that this server has just become leader, and awaits its acknowledgement.
+    pub(super) fn awaits_first_answer(&self, member: &MemberService, now: MonoTime) -> bool {
+        member.fault == Some(Fault::Lagging)
+            && matches!(self.disk_lags.disks.get(&member.node), Some(Lag::CatchingUp))
+            && member.report.times.fsync_age < HUNG_DISK_MS
+            && now.since(self.service.quorum.since) < FIRST_ANSWER_MS
     }
 
     pub(super) fn fault(

@@ -131,16 +131,22 @@ fn a_server_is_not_drained_in_favour_of_one_that_does_not_count() {
     assert!(!world.core(1).set_drained(true, now));
 }
 
+/// Server 1 is drained, and has handed leadership to server 2, which does not reach server 3.
+fn with_unanswered_new_leader() -> World {
+    let mut world = World::led_by_first(3);
+    world.pass(Millis(2_500));
+    let now = world.now;
+    assert!(world.core(1).set_drained(true, now));
+    world.cut.insert((2, 3));
+    world.core(1).replicator.transfer_leadership(NodeId(2));
+    world.settle();
+    world
+}
+
 #[test]
 fn a_new_leader_counts_a_follower_as_soon_as_it_has_answered() {
     for ticks in [0, 1] {
-        let mut world = World::led_by_first(3);
-        world.pass(Millis(2_500));
-        let now = world.now;
-        assert!(world.core(1).set_drained(true, now));
-        world.cut.insert((2, 3));
-        world.core(1).replicator.transfer_leadership(NodeId(2));
-        world.settle();
+        let mut world = with_unanswered_new_leader();
         world.pass(TICK_MS);
         assert!(world.core(2).is_leader());
         assert_eq!(world.survival(2).fault(3), Some(Fault::Lagging));
@@ -156,5 +162,16 @@ fn a_new_leader_counts_a_follower_as_soon_as_it_has_answered() {
         } else {
             world.survival(2).counting() == 3
         });
+    }
+}
+
+#[test]
+fn a_new_leader_can_be_drained_before_its_followers_have_answered() {
+    for (waited, is_accepted) in [(TICK_MS, true), (Millis(1_500), false)] {
+        let mut world = with_unanswered_new_leader();
+        world.pass(waited);
+        assert_eq!(world.survival(2).fault(3), Some(Fault::Lagging));
+        let now = world.now;
+        assert_eq!(world.core(2).set_drained(true, now), is_accepted);
     }
 }

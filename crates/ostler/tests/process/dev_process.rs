@@ -10,6 +10,10 @@ use serde_json::Value;
 
 use crate::server::{command, run, text, wait_for};
 
+/// The entries of the temporary directory.
+const ENSEMBLE: &str = "ensemble";
+const OUTPUT: &str = "output";
+
 /// A running `ostler dev --json`, which is stopped with the test.
 pub struct Dev {
     child: Child,
@@ -23,9 +27,9 @@ impl Dev {
     pub fn start(arguments: &[&str]) -> Dev {
         let dir = tempfile::tempdir().unwrap();
         let mut command = command();
-        command.args(["dev", "--json", "--dir"]).arg(dir.path().join("ensemble"));
+        command.args(["dev", "--json", "--dir"]).arg(dir.path().join(ENSEMBLE));
         command.args(STEADY.lines().flat_map(|setting| ["--set", setting])).args(arguments);
-        let output = File::create(dir.path().join("output")).unwrap();
+        let output = File::create(dir.path().join(OUTPUT)).unwrap();
         let child = command.stdout(output).stderr(Stdio::null()).spawn().unwrap();
         Dev { child, dir, lines_read: 0 }
     }
@@ -39,7 +43,7 @@ impl Dev {
     }
 
     fn output_file(&self) -> PathBuf {
-        self.dir.path().join("output")
+        self.dir.path().join(OUTPUT)
     }
 
     pub fn output(&self) -> String {
@@ -60,7 +64,7 @@ impl Dev {
 
     /// Returns the path of a file in the directory of the ensemble.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join("ensemble").join(name)
+        self.dir.path().join(ENSEMBLE).join(name)
     }
 
     /// Returns the path of a file in the directory of a server.

@@ -170,6 +170,11 @@ async fn activity_is_counted() {
     server.stop();
 }
 
+/// Polls on another thread, so that the clients keep sending heartbeats.
+async fn until(what: &'static str, poll: impl FnMut() -> Result<(), BTreeMap<String, f64>> + Send + 'static) {
+    tokio::task::spawn_blocking(move || wait_for(what, poll)).await.unwrap();
+}
+
 #[tokio::test]
 async fn reads_and_writes_are_counted_by_namespace() {
     let (server, metrics, _dir) = serve("");
@@ -179,14 +184,15 @@ async fn reads_and_writes_are_counted_by_namespace() {
     }
     client.get_data("/a\"pp/x", false).await.unwrap();
     let sample = |name: &str| format!(r#"{name}{{key="a\"pp"}}"#);
-    wait_for("the size of the read", || {
+    until("the size of the read", move || {
         let samples = scrape(metrics).samples;
         if samples.get(&sample("read_per_namespace_sum")).is_some_and(|bytes| *bytes > 0.0) {
             Ok(())
         } else {
             Err(samples)
         }
-    });
+    })
+    .await;
     let all = scrape(metrics);
     for (name, requests) in [("read_per_namespace", 1.0), ("write_per_namespace", 2.0)] {
         assert_eq!((&*all.types[name], all.value(&sample(&format!("{name}_count")))), ("summary", requests));
@@ -219,10 +225,11 @@ async fn ends_of_sessions_are_counted_by_cause() {
         .iter()
         .all(|sample| exposition.value(sample) == 1.0)
     };
-    wait_for("both ends", || {
+    until("both ends", move || {
         let exposition = scrape(metrics);
         if is_counted(&exposition) { Ok(()) } else { Err(exposition.samples) }
-    });
+    })
+    .await;
     drop(silent);
     server.stop();
 }

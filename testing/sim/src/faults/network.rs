@@ -5,7 +5,7 @@ use crate::Micros;
 use crate::world::World;
 
 impl World {
-    pub(crate) fn block_both(&mut self, a: usize, b: usize, until: Micros) {
+    pub(super) fn block_both(&mut self, a: usize, b: usize, until: Micros) {
         self.block(a, b, until);
         self.block(b, a, until);
     }

@@ -10,7 +10,7 @@
 mod ending;
 
 use ostler_types::threshold::scaled;
-use ostler_types::{ErrorCode, WriteId};
+use ostler_types::{ErrorCode, SessionId, WriteId};
 
 use crate::acl;
 use crate::command::{Command, Operation};
@@ -30,6 +30,14 @@ pub const STEP: usize = 64;
 const UNDO_DROP_STEP: usize = 16 * STEP;
 /// Znodes that are counted for a quota in one step. This only reads them.
 const COUNT_STEP: usize = 16 * STEP;
+
+/// Bytes of a path that take about as long as one operation. Deleting a znode visits all its ancestors.
+const PATH_BYTES_PER_OPERATION: usize = 256;
+
+/// The work of deleting a znode whose path has this length.
+pub(crate) fn work_of_deleting(path_bytes: usize) -> usize {
+    1 + path_bytes / PATH_BYTES_PER_OPERATION
+}
 
 /// The write lock of the state, held by the thread that applies commands.
 pub trait StateLock {
@@ -52,6 +60,14 @@ pub trait StateLock {
 fn pause_or_suspend(hold: &mut impl StateLock) -> Option<()> {
     hold.pause();
     (!hold.should_suspend()).then_some(())
+}
+
+/// Yields once for each `step` of `work`, which keeps the remainder. So the pauses measure time, even if a single znode takes many
+/// steps. Returns `None` if the command must be suspended.
+fn pause_for(hold: &mut impl StateLock, work: &mut usize, step: usize) -> Option<()> {
+    let steps = *work / step;
+    *work %= step;
+    (0..steps).try_for_each(|_| pause_or_suspend(hold))
 }
 
 /// How far a suspended command has been applied. The default is that of a command that has not begun.
@@ -171,14 +187,26 @@ impl State {
         })
     }
 
-    /// The number of operations or ephemerals of a command. A recursive delete counts as its znodes, but as no more than one
-    /// above [`STEP`].
+    /// The number of operations or ephemerals of a command. Znodes with very long paths count more than once. Above [`STEP`], the
+    /// result is only a lower bound.
     pub fn work_of(&self, command: &Command<'_>) -> usize {
         match command {
             Command::Write { operation, .. } => self.work_of_operation(operation),
-            Command::EndSession { session, .. } => 1 + self.tree.ephemerals(*session).len(),
+            Command::EndSession { session, .. } => self.work_of_ending(*session),
             _ => 1,
         }
+    }
+
+    fn work_of_ending(&self, session: SessionId) -> usize {
+        let ephemerals = self.tree.ephemerals(session);
+        let mut work = 1 + ephemerals.len();
+        for &id in ephemerals {
+            if work > scaled(STEP) {
+                break;
+            }
+            work += work_of_deleting(self.tree.znodes.path_len(id)) - 1;
+        }
+        work
     }
 
     /// The work of a write's operation.
@@ -190,7 +218,7 @@ impl State {
             Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => path,
             _ => return stored_path(operation).map_or(1, work_of_storing),
         };
-        self.subtree_size(path, scaled(STEP) + 1).max(1)
+        self.subtree_size(path, scaled(STEP) + 1).max(1) * work_of_deleting(path.len())
     }
 }
 
@@ -235,9 +263,7 @@ pub fn apply_some(
     changes: &mut Vec<Change>,
     suspension: &mut Suspension,
 ) -> Option<Outcome> {
-    // The paths of even a few ephemerals can be far larger than the command.
-    let is_end = matches!(command, Command::EndSession { .. });
-    if is_end || suspension.is_suspended() || hold.state().work_of(command) > scaled(STEP) {
+    if suspension.is_suspended() || hold.state().work_of(command) > scaled(STEP) {
         return apply_in_steps(hold, command, changes, suspension);
     }
     Some(apply_at_once(hold, command, changes))
@@ -445,12 +471,14 @@ fn remove_subtree(
         nothing => return Some(nothing.map(|_| removed)),
     };
     loop {
+        let mut work = scaled(STEP);
         if removal.is_collected() {
             let is_watched = hold.is_watched();
             let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-            if !transaction.remove_some(&mut removal, scaled(STEP)) {
+            let Some(spent) = transaction.remove_some(&mut removal, scaled(STEP)) else {
                 return Some(Ok(removed));
-            }
+            };
+            work = spent;
             if !hold.state().tree.is_undoable() {
                 hold.pack(changes);
             }
@@ -466,7 +494,7 @@ fn remove_subtree(
                 }
             }
         }
-        if pause_or_suspend(hold).is_none() {
+        if pause_for(hold, &mut work, scaled(STEP)).is_none() {
             *suspended = Some(removal);
             return None;
         }
@@ -615,6 +643,51 @@ mod tests {
         all.extend(names[100..200].iter().map(set));
         all.extend((0..100).map(|_| create("/p/s", 2)));
         all
+    }
+
+    /// Returns the work of a command and its pauses, after these znodes and `count` ephemerals below each were created.
+    fn work_and_pauses(
+        parents: &[String],
+        count: usize,
+        command: impl Fn(SessionId) -> Command<'static>,
+    ) -> (usize, usize) {
+        let (mut state, session) = state(&[]);
+        let children = parents.iter().flat_map(|parent| (0..count).map(move |i| format!("{parent}/{i}")));
+        let children: Vec<String> = children.collect();
+        let creates = parents.iter().map(|it| create(it, 0)).chain(children.iter().map(|it| create(it, 1)));
+        state.apply(&write(session, 2, Operation::Multi(creates.collect())), None);
+        assert_eq!(state.ephemeral_count(), children.len());
+        let (command, mut reader) = (command(session), Reader::new(state, &[]));
+        let work = reader.state.work_of(&command);
+        apply(&mut reader, &command, &mut Vec::new());
+        assert_eq!(reader.state.ephemeral_count(), 0);
+        (work, reader.pauses)
+    }
+
+    fn kill(session: SessionId) -> Command<'static> {
+        let (condition, cause) = (EndCondition::Always, EndCause::Killed);
+        Command::EndSession { session, condition, cause, last_heard_ms: 0, owner: Slot(1) }
+    }
+
+    #[test]
+    fn the_steps_of_a_delete_are_bounded_by_the_length_of_its_paths() {
+        let parent: &'static String =
+            Box::leak(Box::new(format!("/{}", "x".repeat(STEP * PATH_BYTES_PER_OPERATION))));
+        let remove = |session| {
+            let removal = KeeperOperation::RemoveRecursive { path: parent, limit: u32::MAX };
+            write(session, 3, Operation::Keeper(removal))
+        };
+        let parents = std::slice::from_ref(parent);
+        for (work, pauses) in [work_and_pauses(parents, 10, kill), work_and_pauses(parents, 10, remove)] {
+            assert!(work > STEP && pauses >= 9, "{work}, {pauses}");
+        }
+    }
+
+    /// The results of the commands before it may not be published yet.
+    #[test]
+    fn a_short_command_never_yields() {
+        let parents: Vec<String> = (0..STEP - 1).map(|i| format!("/quiet/child/{i}")).collect();
+        assert_eq!(work_and_pauses(&parents, 1, kill), (STEP, 0));
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl Transaction<'_, '_> {
                     let limit = self.removable.min(*limit);
                     while self.find_some(requester, &mut removal, limit, usize::MAX)? {}
                     self.removable -= removal.len();
-                    while self.remove_some(&mut removal, usize::MAX) {}
+                    self.remove_some(&mut removal, usize::MAX);
                 }
                 KeeperResult::RemovedRecursive
             }
@@ -253,18 +253,22 @@ impl Transaction<'_, '_> {
         Ok(true)
     }
 
-    /// Deletes up to `most` of the znodes found, children before their parents. Returns whether there are others.
-    pub(crate) fn remove_some(&mut self, removal: &mut Removal, most: usize) -> bool {
-        let left = removal.found.len().saturating_sub(most);
-        for id in removal.found.drain(left..).rev() {
+    /// Deletes znodes that were found, children before their parents, until the work has reached `budget`. Returns that work if
+    /// there are others.
+    pub(crate) fn remove_some(&mut self, removal: &mut Removal, budget: usize) -> Option<usize> {
+        let mut work = 0;
+        while work < budget
+            && let Some(id) = removal.found.pop()
+        {
             let path = self.tree.znodes.path(id);
+            work += crate::incremental_apply::work_of_deleting(path.len());
             let parent = self.delete_quietly(&path, id);
             // Only the parent of the whole subtree survives, so only it gets a child event.
             if let Some(parent) = parent.filter(|_| id == removal.top) {
                 self.note_children_changed(&path, parent);
             }
         }
-        left > 0
+        (!removal.found.is_empty()).then_some(work)
     }
 }
 

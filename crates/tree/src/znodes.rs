@@ -250,15 +250,23 @@ impl ZnodeStore {
     }
 
     pub(crate) fn path(&self, id: ZnodeId) -> String {
-        let upwards = || std::iter::successors(Some(self.get(id)), |at| Some(self.get(at.parent()?)));
-        let names = || upwards().take_while(|at| at.parent != NONE).map(Znode::name_bytes);
-        let mut end: usize = names().map(|name| 1 + name.len()).sum();
+        let mut end = self.path_len(id);
         let mut path = vec![b'/'; end.max(1)];
-        for name in names() {
+        for name in self.names_upwards(id) {
             path[end - name.len()..end].copy_from_slice(name);
             end -= 1 + name.len();
         }
         String::from_utf8(path).expect("names are stored from strings")
+    }
+
+    /// The length of a znode's path, or 0 for the root.
+    pub(crate) fn path_len(&self, id: ZnodeId) -> usize {
+        self.names_upwards(id).map(|name| 1 + name.len()).sum()
+    }
+
+    fn names_upwards(&self, id: ZnodeId) -> impl Iterator<Item = &[u8]> {
+        let upwards = std::iter::successors(Some(self.get(id)), |at| Some(self.get(at.parent()?)));
+        upwards.take_while(|at| at.parent != NONE).map(Znode::name_bytes)
     }
 
     /// Compares two znodes as their paths compare, without building the paths.

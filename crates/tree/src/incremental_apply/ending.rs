@@ -3,7 +3,7 @@
 use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 
-use super::{ApplyProgress, STEP, StateLock, pause_or_suspend};
+use super::{ApplyProgress, STEP, StateLock, pause_for, work_of_deleting};
 use crate::command::EndCause;
 use crate::deleted_ephemerals::DeletedEphemerals;
 use crate::merge_sort::MergeSort;
@@ -35,19 +35,22 @@ impl Ending {
         cause: EndCause,
         changes: &mut Vec<Change>,
     ) -> Option<DeletedEphemerals> {
-        while self.sort_some(hold.state()) {
-            pause_or_suspend(hold)?;
+        let mut work = 0;
+        while self.sort_some(hold.state(), &mut work) {
+            pause_for(hold, &mut work, MERGE_STEP)?;
         }
+        work = 0;
         hold.state().begin_changing();
         while let Some(&id) = self.ids.items().get(self.done) {
             let is_watched = hold.is_watched();
             let path = hold.state().tree.znodes.path(id);
             hold.state().transaction(is_watched.then_some(&mut *changes)).delete_node(&path, id);
             hold.pack(changes);
+            work += work_of_deleting(path.len());
             self.deleted.add(path, cause);
             self.done += 1;
-            if self.done < self.ids.items().len() && self.done.is_multiple_of(scaled(STEP)) {
-                pause_or_suspend(hold)?;
+            if self.done < self.ids.items().len() {
+                pause_for(hold, &mut work, scaled(STEP))?;
             }
         }
         hold.state().apply_progress = ApplyProgress::Nothing;
@@ -55,7 +58,7 @@ impl Ending {
     }
 
     /// Performs one step of the sort, and returns whether there are more.
-    fn sort_some(&mut self, state: &State) -> bool {
-        self.ids.sort_some(MERGE_STEP, &mut 0, |a, b| state.tree.znodes.compare_paths(a, b))
+    fn sort_some(&mut self, state: &State, work: &mut usize) -> bool {
+        self.ids.sort_some(MERGE_STEP, work, |a, b| state.tree.znodes.compare_paths(a, b))
     }
 }

@@ -40,8 +40,8 @@ pub(crate) struct ApplyGuard<'l> {
     has_paused: bool,
     /// Number of times that the guard has yielded to readers.
     pub(crate) pauses: usize,
-    /// The first changes of the current command, if it has many.
-    pub(crate) packed: PackedChanges,
+    /// The next changes of the current command, if it has many.
+    packed: PackedChanges,
 }
 
 impl<'l> ApplyGuard<'l> {
@@ -119,9 +119,14 @@ impl<'l> ApplyGuard<'l> {
         std::mem::take(&mut self.has_paused)
     }
 
-    /// Continues a suspended command, which has packed these changes.
-    pub(crate) fn resume(&mut self, packed: PackedChanges, is_audited: bool) {
-        (self.packed, self.is_audited, self.has_paused) = (packed, is_audited, true);
+    /// Continues a suspended command.
+    pub(crate) fn resume(&mut self, is_audited: bool) {
+        (self.is_audited, self.has_paused) = (is_audited, true);
+    }
+
+    /// Takes the changes that were packed since the last call, if there are any.
+    pub(crate) fn take_packed(&mut self) -> Option<Arc<PackedChanges>> {
+        (!self.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut self.packed)))
     }
 
     /// Checks whether any frontend has watches. Watches are added only while readers hold the lock.

@@ -215,6 +215,7 @@ pub struct Frontend {
     /// Time at which this frontend was created.
     started_at: MonoTime,
     watches: WatchTable,
+    watched_changes: dispatch::watched_changes::WatchedChanges,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
     session_ceiling: Ceiling,
@@ -269,6 +270,7 @@ impl Frontend {
             read_only: session::read_only::ReadOnly::default(),
             started_at: now,
             watches: WatchTable::default(),
+            watched_changes: Default::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
             session_ceiling: Ceiling::default(),

@@ -19,6 +19,9 @@ pub enum Published {
     Changed(Arc<Change>),
     /// One command has changed many znodes.
     ChangedMany(Arc<PackedChanges>),
+    /// The changes so far of a suspended command, which can no longer fail. Their events are due at
+    /// [`CommandCompleted`](Self::CommandCompleted).
+    Changing(Arc<PackedChanges>),
     /// The state before a write, for the reads that precede it in its session. The write's changes follow.
     BeforeWrite { id: WriteId, pin: Pin },
     /// A write of one of the frontend's sessions has been applied or rejected.

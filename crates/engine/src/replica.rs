@@ -232,7 +232,6 @@ struct SuspendedCommand {
     audited: Audited,
     is_audited: bool,
     changes: Vec<Change>,
-    packed: PackedChanges,
 }
 
 /// Applies the log to the shared state and publishes the results. See the module documentation.
@@ -747,23 +746,27 @@ impl Replica {
         now: MonoTime,
     ) -> Result<bool, CommandError> {
         let zxid_before = guard.state.last_zxid();
-        let (audited, mut suspension) = match self.suspended.take() {
+        let (mut audited, mut suspension) = match self.suspended.take() {
             None => (self.begin_audit(guard, command), Suspension::default()),
             Some(suspended) => {
-                guard.resume(suspended.packed, suspended.is_audited);
+                guard.resume(suspended.is_audited);
                 self.changes = suspended.changes;
                 (suspended.audited, suspended.suspension)
             }
         };
         let Some(outcome) = self.change_state(guard, (command, is_long), &mut suspension)? else {
-            let (changes, packed) = (std::mem::take(&mut self.changes), std::mem::take(&mut guard.packed));
-            let is_audited = guard.is_audited;
-            self.suspended =
-                Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes, packed }));
+            if let Some(packed) = guard.take_packed() {
+                self.publish_to_watching(|| Published::Changing(packed.clone()));
+                if let Audited::SessionEnd(_, parts) = &mut audited {
+                    parts.push(packed);
+                }
+            }
+            let (changes, is_audited) = (std::mem::take(&mut self.changes), guard.is_audited);
+            self.suspended = Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes }));
             return Ok(false);
         };
         guard.pack(&mut self.changes);
-        let packed = (!guard.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut guard.packed)));
+        let packed = guard.take_packed();
         self.audit(audited, &outcome, packed.as_ref());
         if guard.take_has_paused() {
             self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
@@ -1051,16 +1054,20 @@ impl Replica {
 
     fn publish_changes(&mut self, packed: Option<&Arc<PackedChanges>>) {
         if let Some(packed) = packed {
-            let watching =
-                self.inboxes.iter().zip(&mut self.published).filter(|(inbox, _)| inbox.is_watching());
-            watching.for_each(|(_, items)| items.push(Published::ChangedMany(packed.clone())));
+            self.publish_to_watching(|| Published::ChangedMany(packed.clone()));
         }
-        for change in self.changes.drain(..) {
-            let change = Arc::new(change);
-            for (inbox, items) in self.inboxes.iter().zip(&mut self.published) {
-                if inbox.is_watching() {
-                    items.push(Published::Changed(change.clone()));
-                }
+        let mut changes = std::mem::take(&mut self.changes);
+        for change in changes.drain(..).map(Arc::new) {
+            self.publish_to_watching(|| Published::Changed(change.clone()));
+        }
+        self.changes = changes;
+    }
+
+    #[inline]
+    fn publish_to_watching(&mut self, item: impl Fn() -> Published) {
+        for (inbox, items) in self.inboxes.iter().zip(&mut self.published) {
+            if inbox.is_watching() {
+                items.push(item());
             }
         }
     }

@@ -306,6 +306,27 @@ impl WatchTable {
         }
     }
 
+    /// Whether `event` on `path` may trigger any watch. Takes no time for each watcher.
+    pub fn may_trigger(&self, event: EventType, path: &str) -> bool {
+        let has_recursive = |path| match self.paths.get(path) {
+            Holders::Empty => false,
+            Holders::One(_, hold) => hold.modes.intersects(Modes::RECURSIVE),
+            Holders::Many(at) => self.popular.has_recursive(*at),
+        };
+        self.paths.find(path).is_some()
+            || event != EventType::NodeChildrenChanged
+                && self.ancestors(path).filter_map(|ancestor| self.paths.find(ancestor)).any(has_recursive)
+    }
+
+    /// Whether any connection has a persistent watch on exactly this path.
+    pub fn has_persistent(&self, path: &str) -> bool {
+        let mut all = Modes::NONE;
+        if let Some(path) = self.paths.find(path) {
+            self.for_each_holder(path, |_, modes| all = all | modes);
+        }
+        all.intersects(Modes::PERSISTENT)
+    }
+
     /// Exempts the present and future watches of a connection from [`trigger`](Self::trigger), or ends that.
     pub fn set_suspended(&mut self, connection: ConnId, is_suspended: bool) {
         if is_suspended {

@@ -5,3 +5,4 @@
 mod input;
 mod ordering;
 mod publication;
+pub(super) mod watched_changes;

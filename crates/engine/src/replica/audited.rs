@@ -33,8 +33,14 @@ fn entry_of_ephemerals(session: SessionId, changes: impl IntoIterator<Item = Cha
 /// Audit data captured from a command before it is applied.
 pub(super) enum Audited {
     Nothing,
-    Write { id: WriteId, identities: Arc<[AuthId]>, acts: Vec<AuditedAct> },
-    SessionEnd(SessionId),
+    Write {
+        id: WriteId,
+        identities: Arc<[AuthId]>,
+        acts: Vec<AuditedAct>,
+    },
+    /// With the changes that were published while the command was suspended. They make one record, because only a single one may
+    /// exceed the limit of the audit log's queue.
+    SessionEnd(SessionId, Vec<Arc<PackedChanges>>),
 }
 
 impl Replica {
@@ -63,11 +69,11 @@ impl Replica {
             | DecodedCommand::Explained(Command::EndSession { session, .. }, _)
                 if !matches!(self.lane, Lane::Closed) =>
             {
-                Audited::SessionEnd(*session)
+                Audited::SessionEnd(*session, Vec::new())
             }
             _ => Audited::Nothing,
         };
-        guard.is_audited = matches!(audited, Audited::SessionEnd(_));
+        guard.is_audited = matches!(audited, Audited::SessionEnd(..));
         audited
     }
 
@@ -93,11 +99,15 @@ impl Replica {
                     AuditEntry::write(id.session, identities, vec![AuditedAct::reconfig()], result)
                 })
             }
-            (Audited::SessionEnd(session), Outcome::SessionEnded(_)) => {
-                if let Some(packed) = packed {
-                    let entries =
-                        packed.clone().unpack().filter_map(move |one| entry_of_ephemerals(session, [one]));
-                    log.record_many(Box::new(entries), packed.bytes());
+            (Audited::SessionEnd(session, mut parts), Outcome::SessionEnded(_)) => {
+                parts.extend(packed.cloned());
+                if !parts.is_empty() {
+                    let bytes = parts.iter().map(|part| part.bytes()).sum();
+                    let changes = parts.into_iter().flat_map(PackedChanges::unpack);
+                    log.record_many(
+                        Box::new(changes.filter_map(move |one| entry_of_ephemerals(session, [one]))),
+                        bytes,
+                    );
                 }
                 entry_of_ephemerals(session, self.changes.iter().cloned())
             }

@@ -44,6 +44,7 @@ impl Frontend {
             Published::ChangedMany(changes) => {
                 changes.unpack().for_each(|change| self.notify(&change, state, now))
             }
+            Published::Changing(changes) => self.watched_changes.select(changes, &self.watches),
             Published::BeforeWrite { id, pin } => self.serve_reads_before(id, &pin, state, now),
             Published::Replied { id, verdict } => self.answer_write(id, verdict, state, now),
             Published::SessionReady { connection, session, generation, timeout_ms } => {
@@ -67,7 +68,10 @@ impl Frontend {
                 }
                 self.stats.barriers.set(self.barriers.len() as u64);
             }
-            Published::CommandCompleted => self.wake_blocked_reads(),
+            Published::CommandCompleted => {
+                self.watched_changes.take().for_each(|change| self.notify(&change, state, now));
+                self.wake_blocked_reads();
+            }
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
                     let phase = &self.connections[id].phase;
@@ -80,7 +84,10 @@ impl Frontend {
                 self.commands = CommandBuffer::default();
                 self.handshakes.clear();
             }
-            Published::StateReplaced => self.close_read_only(ConnectionEnd::SnapshotInstalled),
+            Published::StateReplaced => {
+                self.watched_changes = Default::default();
+                self.close_read_only(ConnectionEnd::SnapshotInstalled);
+            }
             Published::SessionMoved { session, generation } => {
                 if let Some(id) = self.connections.of_session(session)
                     && self.connections[id].generation < generation

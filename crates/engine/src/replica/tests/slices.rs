@@ -106,7 +106,7 @@ fn the_end_of_a_session_with_many_ephemerals_spans_several_calls_and_loses_no_ev
     let [digest, expected] = [&watched, &world].map(|world| world.replica.state.read().agreement_digest());
     assert_eq!((digest, watched.replica.state.read().ephemeral_count()), (expected, 0));
     let events = |item: &Published| match item {
-        Published::ChangedMany(packed) => packed.clone().unpack().count(),
+        Published::Changing(packed) | Published::ChangedMany(packed) => packed.clone().unpack().count(),
         item => usize::from(matches!(item, Published::Changed(_))),
     };
     let published = watched.replica.inboxes[0].take();

@@ -45,8 +45,13 @@ fn main() {
     for (name, bounds) in FORWARDING {
         all_hold &= run("forwarding", name, &Forwarding { rules: forwarding::Rules::ALL, bounds });
     }
-    let bounds =
-        lease::Bounds { client_pauses: true, client_reads: true, workers_stall: true, log_is_slow: false };
+    let bounds = lease::Bounds {
+        client_pauses: true,
+        client_reads: true,
+        workers_stall: true,
+        log_is_slow: false,
+        commands_are_long: false,
+    };
     all_hold &= run("lease", "pauses and stalls", &Lease { rules: lease::Rules::ALL, bounds });
     let bounds = lease::Bounds { log_is_slow: true, ..bounds };
     all_hold &= run("lease", "pauses, stalls and a slow log", &Lease { rules: lease::Rules::ALL, bounds });

@@ -7,6 +7,9 @@
 //! log from the server. The server's workers may stall while its core goes on reporting. The client is alive: while
 //! its connection is open it never is silent for as long as T. Once the connection is closed, it stays away.
 //!
+//! A long command may keep the server from applying the log that it receives. An acknowledgement then *extends* the lease, for
+//! pings only. An operator may end the session at any time.
+//!
 //! Time advances in steps, in each of which every component acts once. Only the age of events matters, so the state
 //! space is finite. [`TIMEOUT`], [`LEASE`] and [`ELECTION`] have the proportions of the design.
 
@@ -57,6 +60,12 @@ pub struct Rules {
     pub acknowledged_after_quorum: bool,
     /// A contact counts only once the commit index in its acknowledgement is applied (8b).
     pub contact_waits_for_apply: bool,
+    /// During a long command, an acknowledgement extends the lease once its commit index is received (8f).
+    pub long_command_extends: bool,
+    /// It does not if the received entries end the session (8f).
+    pub extension_excludes_ended: bool,
+    /// A read that only the extension covers waits (8f).
+    pub reads_wait_for_contact: bool,
     /// The deadline after an interruption of reports (8c).
     pub interrupted: Interrupted,
     /// A new leader grants T + T/3, not T, to the sessions of a server that does not report (8c).
@@ -74,6 +83,9 @@ impl Rules {
         contact: Contact::SendTimeOfReport,
         acknowledged_after_quorum: true,
         contact_waits_for_apply: true,
+        long_command_extends: true,
+        extension_excludes_ended: true,
+        reads_wait_for_contact: true,
         interrupted: Interrupted::FromLastReport,
         new_leader_grants_more: true,
         silence_to_heard_through: true,
@@ -92,6 +104,8 @@ pub struct Bounds {
     pub workers_stall: bool,
     /// Whether the log may reach the server later than acknowledgements do.
     pub log_is_slow: bool,
+    /// Whether long commands may delay the apply, and an operator may end the session.
+    pub commands_are_long: bool,
 }
 
 /// The model.
@@ -115,6 +129,10 @@ pub enum Property {
     StallIsNotSilence,
     /// A read misses no write acknowledged more than H ago.
     NoStalerThanLease,
+    /// A session that an operator has ended is served for no more than H afterwards.
+    EndedIsNotServed,
+    /// Without a fault, the connection of a live session stays open.
+    LongCommandClosesNothing,
 }
 
 impl fmt::Display for Property {
@@ -124,6 +142,8 @@ impl fmt::Display for Property {
             Property::HeardIsNotExpired => "a session was expired less than T after its client was heard",
             Property::StallIsNotSilence => "a session was expired because its server was stalled",
             Property::NoStalerThanLease => "a read missed a write acknowledged more than H before",
+            Property::EndedIsNotServed => "a session was served more than H after its end",
+            Property::LongCommandClosesNothing => "a long command closed the connection of a live session",
         })
     }
 }
@@ -141,8 +161,20 @@ pub struct Action {
     acknowledgement_arrives: bool,
     /// The leader's fate in this step.
     leader: Leader,
-    /// The log reaches the server, which applies all of it.
+    /// The log reaches the server.
     log_arrives: bool,
+    command: Command,
+}
+
+/// The work of the log in one step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Command {
+    /// The server applies all that it has received.
+    Short,
+    /// It applies nothing.
+    Long,
+    /// It applies nothing, and the leader commits the end of the session if it can.
+    LongAndEnd,
 }
 
 /// The in-flight reports that reach the leader in a step.
@@ -191,9 +223,14 @@ pub struct State {
     heard_through: i8,
     serves: bool,
     contact: i8,
+    /// The send time of the newest report that has extended the lease.
+    extended: i8,
     waits_for_apply: Option<Acknowledged>,
     /// The newest write applied here. There is one in each step in which a leader has its quorum.
     applied: i8,
+    received: i8,
+    /// Whether the links and the quorum have always worked. Only tracked with long commands.
+    is_faultless: bool,
     reports: List<Report, 2>,
     // The leader.
     leads: bool,
@@ -208,6 +245,8 @@ pub struct State {
     /// The newest committed write now, one step ago, and so on.
     committed: [i8; LEASE as usize + 1],
     expired: bool,
+    /// The commit of the operator's end of the session.
+    ended: Option<i8>,
 }
 
 impl Model for Lease {
@@ -224,8 +263,11 @@ impl Model for Lease {
             heard_through: 0,
             serves: true,
             contact: 0,
+            extended: LONG_AGO,
             waits_for_apply: None,
             applied: 0,
+            received: 0,
+            is_faultless: self.bounds.commands_are_long,
             reports: List::default(),
             leads: true,
             touch: 0,
@@ -237,6 +279,7 @@ impl Model for Lease {
             successor_since: None,
             committed: [0; LEASE as usize + 1],
             expired: false,
+            ended: None,
         }
     }
 
@@ -248,20 +291,23 @@ impl Model for Lease {
         let choice = |free: bool| if free { &both[..] } else { &both[..1] };
         let must_send = NOW + 1 - state.last_sent == TIMEOUT - 1;
         let polls: &[bool] = if self.bounds.workers_stall { &[false, true] } else { &[true] };
+        let commands = [Command::Short, Command::Long, Command::LongAndEnd];
+        let commands = if self.bounds.commands_are_long { &commands[..] } else { &commands[..1] };
         for &client_sends in choice(self.bounds.client_pauses && !must_send) {
             for &workers_poll in polls {
                 for &log_arrives in choice(self.bounds.log_is_slow) {
                     for leader in [Leader::Confirmed, Leader::CutOff, Leader::Dies] {
                         for &acknowledgement_arrives in &both {
                             for reports_arrive in [Arrive::All, Arrive::Oldest, Arrive::None] {
-                                actions.push(Action {
+                                actions.extend(commands.iter().map(|&command| Action {
                                     client_sends,
                                     workers_poll,
                                     reports_arrive,
                                     acknowledgement_arrives,
                                     leader,
                                     log_arrives,
-                                });
+                                    command,
+                                }));
                             }
                         }
                     }
@@ -274,6 +320,13 @@ impl Model for Lease {
         let mut next = *state;
         next.time_passes();
         let quorum = next.leaders(action.leader);
+        next.is_faultless &= quorum
+            && action.log_arrives
+            && action.acknowledgement_arrives
+            && action.reports_arrive == Arrive::All;
+        if quorum && action.command == Command::LongAndEnd {
+            next.ended.get_or_insert(NOW);
+        }
         next.client_and_server(action, &self.rules, self.bounds.client_reads)?;
         self.reports(&mut next, action, quorum);
         self.expiry(&mut next, quorum)?;
@@ -300,6 +353,8 @@ impl Model for Lease {
         say(state.serves && action.client_sends, "the client sends");
         say(!action.workers_poll, "the server's workers stall");
         say(!action.log_arrives, "the log does not reach the server");
+        say(action.command != Command::Short, "the server applies a long command");
+        say(action.command == Command::LongAndEnd, "an operator ends the session");
         say(action.leader == Leader::CutOff, "the leader does not reach its quorum");
         say(action.leader == Leader::Dies && state.leads, "the leader dies, another is elected at once");
         say(action.reports_arrive == Arrive::None, "no report arrives");
@@ -319,7 +374,9 @@ impl State {
             &mut self.last_answered,
             &mut self.heard_through,
             &mut self.contact,
+            &mut self.extended,
             &mut self.applied,
+            &mut self.received,
             &mut self.touch,
             &mut self.reported_through,
             &mut self.last_report,
@@ -330,6 +387,7 @@ impl State {
         }
         self.committed.iter_mut().for_each(older);
         self.successor_since.iter_mut().for_each(older);
+        self.ended.iter_mut().for_each(older);
         if let Some(acknowledged) = &mut self.waits_for_apply {
             older(&mut acknowledged.sent);
             older(&mut acknowledged.commit);
@@ -358,9 +416,13 @@ impl State {
                 *time = LONG_AGO;
             }
         }
+        if self.extended <= self.contact {
+            self.extended = LONG_AGO;
+        }
         if !self.serves {
             self.waits_for_apply = None;
-            for time in [&mut self.contact, &mut self.applied] {
+            self.ended = self.ended.map(|_| LONG_AGO);
+            for time in [&mut self.contact, &mut self.extended, &mut self.applied, &mut self.received] {
                 *time = LONG_AGO;
             }
         }
@@ -389,8 +451,12 @@ impl State {
     /// Checks the lease, serves the client, and sends the next report.
     fn client_and_server(&mut self, action: Action, rules: &Rules, reads: bool) -> Result<(), Property> {
         // The connection closes when the lease expires, and the session does not reconnect to this server.
-        self.serves &= NOW - self.contact <= LEASE;
+        self.serves &= NOW - self.contact.max(self.extended) <= LEASE;
+        self.serves &= self.ended.is_none_or(|ended| self.applied < ended);
         if !self.serves {
+            if self.is_faultless && self.ended.is_none() {
+                return Err(Property::LongCommandClosesNothing);
+            }
             // It is closed as soon as its worker runs.
             if action.workers_poll {
                 self.heard_through = NOW;
@@ -411,8 +477,12 @@ impl State {
                 self.unread = false;
                 self.last_heard = NOW;
                 self.last_answered = NOW;
+                if self.ended.is_some_and(|ended| NOW - ended > LEASE) {
+                    return Err(Property::EndedIsNotServed);
+                }
                 // The answer is at most H old.
-                if reads && self.applied < self.committed[LEASE as usize] {
+                let waits = rules.reads_wait_for_contact && NOW - self.contact > LEASE;
+                if reads && !waits && self.applied < self.committed[LEASE as usize] {
                     return Err(Property::NoStalerThanLease);
                 }
             }
@@ -450,7 +520,11 @@ impl Lease {
         state.was_interrupted |= state.is_interrupted();
         let connected = action.acknowledgement_arrives && state.leads;
         if connected && quorum && action.log_arrives {
-            state.applied = NOW;
+            state.received = NOW;
+        }
+        let is_long = action.command != Command::Short;
+        if !is_long {
+            state.applied = state.received;
         }
         match self.rules.contact {
             Contact::AnyMessage if connected => state.contact = NOW,
@@ -468,6 +542,15 @@ impl Lease {
                 {
                     state.contact = sent;
                     state.waits_for_apply = None;
+                }
+                let is_ending = state.ended.is_some_and(|ended| ended <= state.received);
+                if let Some(Acknowledged { sent, commit }) = state.waits_for_apply
+                    && is_long
+                    && self.rules.long_command_extends
+                    && state.received >= commit
+                    && !(is_ending && self.rules.extension_excludes_ended)
+                {
+                    state.extended = sent;
                 }
             }
         }
@@ -490,7 +573,7 @@ impl Lease {
             None => state.touch + TIMEOUT,
         };
         let can_commit = quorum || state.successor_since.is_some();
-        state.expired = can_commit && NOW >= deadline;
+        state.expired = can_commit && NOW >= deadline && state.ended.is_none();
         if !state.expired {
             return Ok(());
         }

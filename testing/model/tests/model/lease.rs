@@ -5,10 +5,17 @@ use ostler_model::{Report, search};
 
 const LIMIT: usize = 3_000_000;
 /// The client always sends; only links and the quorum fail.
-const CUT: Bounds =
-    Bounds { client_pauses: false, client_reads: false, workers_stall: false, log_is_slow: false };
+const CUT: Bounds = Bounds {
+    client_pauses: false,
+    client_reads: false,
+    workers_stall: false,
+    log_is_slow: false,
+    commands_are_long: false,
+};
 /// The client pauses, too.
 const PAUSE: Bounds = Bounds { client_pauses: true, ..CUT };
+/// Commands may be long, and the client reads.
+const LONG: Bounds = Bounds { client_reads: true, log_is_slow: true, commands_are_long: true, ..CUT };
 
 fn search_with(rules: Rules, bounds: Bounds) -> Report<Property> {
     let report = search(&Lease { rules, bounds }, LIMIT);
@@ -37,6 +44,11 @@ fn the_log_is_slow_too() {
 fn the_workers_stall() {
     let bounds = Bounds { client_reads: true, workers_stall: true, ..CUT };
     search_with(Rules::ALL, bounds).assert_holds();
+}
+
+#[test]
+fn commands_are_long() {
+    search_with(Rules::ALL, LONG).assert_holds();
 }
 
 // --- one rule less ---
@@ -101,4 +113,19 @@ fn silence_measured_to_now_expires_for_a_stall_of_the_server() {
 fn closing_without_reading_mistakes_a_stall_for_silence() {
     let rules = Rules { reads_before_closing: false, ..Rules::ALL };
     breaks(rules, Bounds { workers_stall: true, ..CUT }, Property::StallIsNotSilence);
+}
+
+#[test]
+fn without_the_extension_a_long_command_closes_connections() {
+    breaks(Rules { long_command_extends: false, ..Rules::ALL }, LONG, Property::LongCommandClosesNothing);
+}
+
+#[test]
+fn an_extension_for_all_sessions_serves_one_that_has_ended() {
+    breaks(Rules { extension_excludes_ended: false, ..Rules::ALL }, LONG, Property::EndedIsNotServed);
+}
+
+#[test]
+fn reads_under_an_extension_are_stale() {
+    breaks(Rules { reads_wait_for_contact: false, ..Rules::ALL }, LONG, Property::NoStalerThanLease);
 }

@@ -3,9 +3,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ostler_replication::{EntryKind, LogEntry};
+use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 
-use crate::command::{AuthCache, CommandError, DecodedCommand, Fields, decode};
+use crate::command::{
+    AuthCache, CommandError, DecodedCommand, Fields, decode, session_taken_by, split_commands,
+};
 
 /// Versions of the batch layout. Readers keep every version ever written.
 mod version {
@@ -158,6 +162,18 @@ impl BatchBuilder {
             self.count = 0;
         }
     }
+}
+
+/// Returns the commands of `entries` that end or attach a session, each with that session. The first `applied` commands are
+/// skipped, and no other is decoded.
+pub(crate) fn ends_and_attaches(
+    entries: &[LogEntry],
+    applied: u32,
+) -> impl Iterator<Item = (SessionId, &[u8])> {
+    let batches = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
+    let commands =
+        batches.filter_map(|entry| Batch::parse(&entry.data).ok()).flat_map(|it| split_commands(it.rest));
+    commands.skip(applied as usize).filter_map(|command| Some((session_taken_by(command)?, command)))
 }
 
 /// Reader for the commands of one log entry.

@@ -425,6 +425,22 @@ impl AuthCache {
     }
 }
 
+/// Splits whole commands in their log encoding. Each part begins with its length.
+pub(crate) fn split_commands(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || bytes.split_off(..4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize))
+}
+
+/// Returns the session that an encoded command may take from its connection: by ending it, or by attaching it to another.
+pub(crate) fn session_taken_by(command: &[u8]) -> Option<SessionId> {
+    match command.get(4..)? {
+        [
+            kind::END_SESSION | kind::END_WITH_EVIDENCE | kind::ATTACH | kind::ATTACH_WITH_SECRET,
+            rest @ ..,
+        ] => Some(SessionId(i64::from_be_bytes(*rest.first_chunk()?))),
+        _ => None,
+    }
+}
+
 /// Returns the key and length of the first encoded command in `bytes`, or `None` if the command is truncated or its
 /// kind has no key.
 pub(crate) fn key_in_log(bytes: &[u8]) -> Option<(Key, usize)> {

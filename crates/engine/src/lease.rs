@@ -2,7 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
+use parking_lot::RwLock;
 
 /// Safety margin for the frontends' polling interval, so that a lease expires early rather than late.
 const MARGIN_MS: Millis = Millis(20);
@@ -14,9 +18,12 @@ const MARGIN_MS: Millis = Millis(20);
 /// leader, the start of its last confirmed round. A session with timeout T is served until contact + H. H is a third of
 /// T, but at most the sync limit, and at least one configured election timeout. So a read is at most H stale. No ended
 /// session is served: the sessions of a server that stops reporting survive for T after their lease.
+///
+/// A long command delays the apply, and so the contact. The core then [extends](Self::extend) the lease (invariant 8f).
 #[derive(Debug)]
 pub struct Lease {
     contact: AtomicU64,
+    extension: RwLock<Extension>,
     election_ms: Millis,
     /// The longest outage that connections wait for.
     sync_limit: Millis,
@@ -29,6 +36,14 @@ pub struct Lease {
     /// The reasons for sending the clients to other servers.
     is_out_of_space: AtomicBool,
     is_drained: AtomicBool,
+}
+
+/// A contact whose commit index is received here, but not applied.
+#[derive(Debug, Default)]
+struct Extension {
+    at: MonoTime,
+    /// The sessions that the unapplied entries may end or move.
+    excluded: HashSet<SessionId, FixedState>,
 }
 
 /// The state of an established connection's lease.
@@ -57,6 +72,7 @@ impl Lease {
         let (contact, election_scale) = (AtomicU64::new(0), AtomicU64::new(1));
         Lease {
             contact,
+            extension: RwLock::default(),
             election_ms,
             sync_limit: DEFAULT_SYNC_LIMIT_MS,
             is_quorum_stopped: AtomicBool::new(false),
@@ -118,7 +134,7 @@ impl Lease {
         self.election_scale.store(ticks, Ordering::Relaxed);
     }
 
-    /// Whether a session of this timeout may be served now.
+    /// Whether the applied state is recent enough for a read that a session of this timeout sends now.
     pub fn holds(&self, timeout_ms: u32, now: MonoTime) -> bool {
         self.is_within(self.length(timeout_ms), now)
     }
@@ -130,23 +146,29 @@ impl Lease {
 
     /// Returns the state of an established connection. It is suspended for another third of its timeout, which clients
     /// wait for the response to a ping. That leaves them two thirds to reach another server.
-    pub(crate) fn state(&self, timeout_ms: u32, now: MonoTime) -> LeaseState {
-        if self.holds(timeout_ms, now) {
+    pub(crate) fn state(&self, session: SessionId, timeout_ms: u32, now: MonoTime) -> LeaseState {
+        let contact = self.extended_contact(Some(session));
+        let is_within = |length| !self.is_draining() && is_recent(contact, length, now);
+        if is_within(self.length(timeout_ms)) {
             LeaseState::Valid
-        } else if self.is_within((2 * Millis::from(timeout_ms) / 3).min(self.longest_wait()), now) {
+        } else if is_within((2 * Millis::from(timeout_ms) / 3).min(self.longest_wait())) {
             LeaseState::Suspended
         } else {
             LeaseState::Ended
         }
     }
 
-    fn is_within(&self, length: Millis, now: MonoTime) -> bool {
-        !self.is_draining() && self.has_contact_within(length, now)
+    /// Returns the later of the contact and the extension, unless that excludes `session`.
+    fn extended_contact(&self, session: Option<SessionId>) -> MonoTime {
+        let (contact, extension) = (self.contact(), self.extension.read());
+        let is_extended = contact > ENDED
+            && extension.at > contact
+            && session.is_none_or(|session| !extension.excluded.contains(&session));
+        if is_extended { extension.at } else { contact }
     }
 
-    fn has_contact_within(&self, length: Millis, now: MonoTime) -> bool {
-        let contact = self.contact();
-        contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(length))
+    fn is_within(&self, length: Millis, now: MonoTime) -> bool {
+        !self.is_draining() && is_recent(self.contact(), length, now)
     }
 
     /// Whether every session may be served now, whatever its timeout.
@@ -180,13 +202,13 @@ impl Lease {
 
     /// Whether the last contact is recent enough for every session.
     pub fn has_recent_contact(&self, now: MonoTime) -> bool {
-        self.has_contact_within(self.shortest(), now)
+        is_recent(self.contact(), self.shortest(), now)
     }
 
     /// Whether this server has had no contact with a quorum for so long that it admits no session. Without
     /// any contact, the time counts from `started_at`. Always `false` for a removed server.
     pub fn is_cut_off(&self, started_at: MonoTime, now: MonoTime) -> bool {
-        let contact = self.contact();
+        let contact = self.extended_contact(None);
         contact != ALONE
             && contact != ENDED
             // A restart loses the `ENDED` marker, so check the membership too.
@@ -218,12 +240,28 @@ impl Lease {
         }
     }
 
+    /// Keeps the connections of all sessions but `excluded` as if there were contact at time `at`. Reads and handshakes still
+    /// need a contact.
+    pub(crate) fn extend(&self, at: MonoTime, excluded: impl Iterator<Item = SessionId>) {
+        let extension = Extension { at, excluded: excluded.collect() };
+        *self.extension.write() = extension;
+    }
+
+    /// Returns the time of the last extension.
+    pub(crate) fn extended(&self) -> MonoTime {
+        self.extension.read().at
+    }
+
     /// Sets whether this server is standalone. When it stops being standalone, the last contact is `now`.
     pub(crate) fn set_alone(&self, alone: bool, now: MonoTime) {
         if alone != self.is_alone() {
             self.contact.store(if alone { ALONE } else { now }.get(), Ordering::Release);
         }
     }
+}
+
+fn is_recent(contact: MonoTime, length: Millis, now: MonoTime) -> bool {
+    contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(length))
 }
 
 #[cfg(test)]
@@ -278,7 +316,7 @@ mod tests {
         let lease = Lease::new(Millis(800)).with_sync_limit(Some(Millis(8_000)));
         lease.renew(MonoTime(1_000) + MARGIN_MS);
         let ends = |timeout_ms| {
-            let states = || (1_000..20_000).map(|now| lease.state(timeout_ms, MonoTime(now)));
+            let states = || (1_000..20_000).map(|now| lease.state(SessionId(1), timeout_ms, MonoTime(now)));
             let served = states().take_while(|&state| state == LeaseState::Valid).count();
             (served, states().take_while(|&state| state != LeaseState::Ended).count())
         };

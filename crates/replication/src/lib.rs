@@ -549,6 +549,14 @@ impl Replicator {
         LogIndex(self.node.raft.raft_log.last_index())
     }
 
+    /// Returns the entries after `applied`, up to `last`, or `None` if they are not all in memory.
+    pub fn entries(&self, applied: LogIndex, last: LogIndex) -> Option<Vec<LogEntry>> {
+        let log = &self.node.raft.raft_log;
+        let is_within = log.first_index() <= applied.0 + 1 && applied <= last && last.0 <= log.last_index();
+        let read = || log.slice(applied.0 + 1, last.0 + 1, None, raft::GetEntriesContext::empty(false)).ok();
+        Some(is_within.then(read)??.iter().map(from_raft).collect())
+    }
+
     /// Last entry of the log and its term.
     pub fn last(&self) -> (LogIndex, Term) {
         let log = &self.node.raft.raft_log;

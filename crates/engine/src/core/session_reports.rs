@@ -22,6 +22,7 @@ use ostler_types::{LogIndex, NodeId, SessionId};
 
 use super::Core;
 use crate::FrontendId;
+use crate::batch::ends_and_attaches;
 use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report, SILENCES_VERSION};
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
@@ -281,6 +282,21 @@ impl Core {
                 // Everything logged before this server joined is applied, so its earlier boot numbers are known.
                 self.replica.register();
             }
+        }
+        if self.replica.has_suspended_command() && self.is_serving() && !self.status.removed {
+            self.extend_lease();
+        }
+    }
+
+    /// Extends the lease to the newest contact that waits only for the apply (invariant 8f).
+    fn extend_lease(&mut self) {
+        let committed = self.replicator.committed();
+        if let Some(newest) = self.contact.reached.iter().rfind(|contact| contact.commit <= committed)
+            && newest.at > self.lease.extended()
+            && let Some(unapplied) = self.replicator.entries(self.applied, committed)
+        {
+            let excluded = ends_and_attaches(&unapplied, self.budget.done).map(|(session, _)| session);
+            self.lease.extend(newest.at, excluded);
         }
     }
 

@@ -9,6 +9,7 @@ mod expansion;
 mod failover;
 mod findings;
 mod forwarding;
+mod long_commands;
 mod mass_expiry;
 mod memory;
 mod placement;

@@ -67,9 +67,16 @@ impl Frontend {
 
     #[inline]
     pub(super) fn needs_barrier(&self, id: ConnId, read: &ClientRequest<'_>) -> bool {
-        (read.operation.is(OpCode::Sync) || self.connections[id].is_linearizable)
+        let (connection, lease) = (&self.connections[id], &self.settings.lease);
+        // Only the extension of the lease may have admitted the read.
+        let may_be_stale = || {
+            !lease.holds_for_all(read.received)
+                && !connection.is_read_only
+                && !lease.holds(connection.timeout_ms, read.received)
+        };
+        !lease.is_alone()
+            && (read.operation.is(OpCode::Sync) || connection.is_linearizable || may_be_stale())
             && read.progress != Progress::HasBarrier
-            && !self.settings.lease.is_alone()
     }
 
     /// Serves a read from the view of `cx`.

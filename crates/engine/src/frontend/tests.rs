@@ -236,6 +236,22 @@ fn requests_wait_for_the_renewal_of_an_expired_lease() {
 }
 
 #[test]
+fn an_extended_lease_answers_pings_and_takes_writes_while_reads_wait_for_a_barrier() {
+    let (mut frontend, inbox, [id, excluded]) = with_sessions();
+    let now = START + 10 * LEASE_END_MS;
+    frontend.settings.lease.extend(now, [frontend.session_of(excluded).unwrap()].into_iter());
+    frontend.tick(now);
+    assert_eq!([id, excluded].map(|id| frontend.end_of(id)), [None, Some(ConnectionEnd::LeaseOver)]);
+    for request in [get("/", false), Request::Ping, Request::Delete { path: "/a".into(), version: -1 }] {
+        send(&mut frontend, id, &request, now);
+    }
+    assert_eq!(answers(&mut frontend, id), [(0, Vec::new())], "the ping");
+    let ticket = frontend.take_requests(now, now).unwrap().barrier.unwrap();
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), now);
+    assert_eq!((answers(&mut frontend, id).len(), frontend.commands.count()), (1, 1));
+}
+
+#[test]
 fn a_request_after_lease_expiry_still_counts_as_a_heartbeat() {
     let (mut frontend, _inbox, id) = with_session();
     let now = START + LEASE_END_MS;

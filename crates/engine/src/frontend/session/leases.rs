@@ -80,7 +80,7 @@ impl Frontend {
             return LeaseState::Valid;
         };
         let timeout_ms = match &connection.phase {
-            Phase::Established => return lease.state(connection.timeout_ms, now),
+            Phase::Established => return lease.state(connection.session, connection.timeout_ms, now),
             Phase::Checking(checking) => checking.timeout_ms,
             Phase::Connecting(connecting) => connecting.timeout_ms,
             Phase::Fresh | Phase::Text => return LeaseState::Valid,

@@ -779,8 +779,7 @@ impl Core {
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
     pub fn next_deadline(&self) -> Option<MonoTime> {
-        let is_active = self.expansion.is_complete && self.may_propose();
-        let leader = self.leader.as_ref().filter(|_| is_active).and_then(Leader::next_deadline);
+        let leader = self.leader.as_ref().filter(|_| self.may_expire()).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
         let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
@@ -922,7 +921,8 @@ impl Core {
             }
             // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
-            (self.schedule, self.applied_commands) = Default::default();
+            (self.schedule, self.applied_commands) =
+                (LogSchedule::with_latency(self.least_commit_latency(), now), 0);
             self.agreement.restart();
             self.service.leader_changed(now);
             if let (Some(leader), term) = known {

@@ -1,5 +1,6 @@
 //! Tasks that only the leader runs: session expiry and the cleaner.
 
+use ostler_fairness::{Run, SessionWork, Tickets};
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
@@ -7,7 +8,7 @@ use ostler_types::{NodeId, SessionId, Slot};
 
 use crate::batch::BatchBuilder;
 use crate::cleaner::{Cleaner, CleanerSettings};
-use crate::command::CommandBuffer;
+use crate::command::{CommandBuffer, session_taken_by, split_commands};
 use crate::evidence::Findings;
 use crate::expiry::{Expiry, ExpirySettings};
 use crate::silence::{DetachedSession, Silences};
@@ -20,10 +21,14 @@ pub(crate) struct Leader {
     /// The first inherited session that `expiry` does not track yet.
     next_session: Option<SessionId>,
     cleaner: Cleaner,
-    /// The leader's own commands.
+    /// The expiries that were decided and are not scheduled yet.
+    expiries: CommandBuffer,
+    /// The leader's other commands.
     own: CommandBuffer,
 }
 
+/// The stream of the expiries in the schedule.
+pub(crate) const EXPIRIES: u64 = SessionWork::Expire.stream(Slot::NONE);
 /// Maximum number of inherited sessions loaded per iteration, which takes a fraction of a millisecond. Loading a
 /// million at once would take almost an election timeout.
 const SESSIONS_PER_ITERATION: usize = 1024;
@@ -44,7 +49,8 @@ impl Leader {
         if state.settings() != settings {
             own.push_command(&Command::Configure(*settings));
         }
-        let mut leader = Leader { expiry, next_session, cleaner: Cleaner::new(cleaner, now), own };
+        let (cleaner, expiries) = (Cleaner::new(cleaner, now), CommandBuffer::default());
+        let mut leader = Leader { expiry, next_session, cleaner, expiries, own };
         leader.load_sessions(state, now);
         leader
     }
@@ -104,7 +110,7 @@ impl Leader {
         if !may_propose {
             return;
         }
-        self.expiry.propose_due(now, time.time_ms, findings, &mut self.own);
+        self.expiry.propose_due(now, time.time_ms, findings, &mut self.expiries);
         if self.cleaner.next_deadline().is_some_and(|at| at <= now) {
             self.cleaner.propose_due(now, time, &state.read(), &mut self.own);
         }
@@ -126,12 +132,25 @@ impl Leader {
         self.own.push_command(command);
     }
 
-    /// Adds the leader's own commands to the batch.
+    /// Takes the expiries for the schedule.
+    pub(crate) fn take_expiries(&mut self, state: &parking_lot::RwLock<State>) -> Vec<Run> {
+        if self.expiries.is_empty() {
+            return Vec::new();
+        }
+        let (commands, state, mut tickets, mut at) =
+            (self.expiries.take_bytes(), state.read(), Tickets::default(), 0);
+        for command in split_commands(&commands) {
+            let ephemerals = session_taken_by(command).map_or(0, |session| state.ephemeral_count_of(session));
+            tickets.add(at..at + command.len(), SessionWork::Expire.ticket(EXPIRIES, ephemerals));
+            at += command.len();
+        }
+        tickets.runs(&commands).collect()
+    }
+
+    /// Adds the leader's other commands to the batch.
     pub(crate) fn collect_own(&mut self, batch: &mut BatchBuilder) {
         if !self.own.is_empty() {
             batch.append(&self.own.take_bytes());
-            // Proposing these as a second round fills the disk queue, which blocks further expiries while the disk is
-            // stalled.
             batch.mark_urgent();
         }
     }
@@ -158,7 +177,7 @@ mod tests {
             leader.expiry.reported(Slot(1), now, now);
             leader.expiry.confirmed(now);
             leader.tick(&state, None, may_propose, now, Moment { time_ms: 0, witnessed_ms: 0 });
-            !leader.own.is_empty()
+            !leader.expiries.is_empty()
         };
         for now in (0..3_000).step_by(50) {
             assert!(!turn(&mut leader, MonoTime(now), now < 1_000), "{now}");

@@ -41,6 +41,8 @@ pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
 pub(crate) const DISK_REPORT_VERSION: u16 = 5;
 /// First version with fair scheduling, and with the feature level of tenants.
 pub const FAIRNESS_VERSION: u16 = 7;
+/// First version in which a leader schedules handshakes.
+pub(crate) const SESSION_WORK_VERSION: u16 = 9;
 /// First version with findings about sessions, and with the feature level
 /// [`Settings::EXPIRY_EVIDENCE`].
 pub const EVIDENCE_VERSION: u16 = 6;

@@ -2,8 +2,8 @@
 //!
 //! A numbered command must reach apply even if the leader changes, so all pending commands are forwarded to each new
 //! leader, oldest first. Apply accepts each exactly once and in its session's order. The leader may reorder sessions, so each
-//! has a *stream*, and commands leave from the front of their stream. Urgent commands share one stream, and are forwarded before any
-//! later command.
+//! has a *stream*, and commands leave from the front of their stream. New sessions share a stream, and so do resumes and the commands without a
+//! ticket. Those three are *urgent*: they are forwarded before any later command.
 
 use std::collections::VecDeque;
 
@@ -57,6 +57,13 @@ struct Chunk {
     next: Option<usize>,
 }
 
+impl Chunk {
+    /// The ticket by which the chunk gets its share of the window, unless it is urgent.
+    fn shared_by(&self) -> Option<Ticket> {
+        self.ticket.filter(|_| self.waiter.is_none())
+    }
+}
+
 /// The serial number and index of a chunk. The chunk may be gone, because an earlier leader had accepted it.
 pub(crate) type ChunkRef = (u64, usize);
 
@@ -81,8 +88,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Adds urgent commands. Many of them are split into several chunks of whole commands.
-    pub(crate) fn push(&mut self, mut bytes: Bytes, waiter: Option<Waiter>) {
+    /// Adds commands without a ticket. Many of them are split into several chunks of whole commands.
+    pub(crate) fn push(&mut self, mut bytes: Bytes) {
         while !bytes.is_empty() {
             let mut end = 0;
             while end < bytes.len() && (end == 0 || end < scaled(CHUNK_BYTES)) {
@@ -90,12 +97,16 @@ impl Pending {
                     key_in_log(&bytes[end..]).expect("numbered commands are whole and have keys");
                 end += length;
             }
-            self.push_chunk(bytes.split_to(end), None, waiter);
+            self.push_chunk(bytes.split_to(end), None, None);
         }
     }
 
     pub(crate) fn push_run(&mut self, Run { ticket, commands }: Run) {
-        if ticket.is_some() { self.push_chunk(commands, ticket, None) } else { self.push(commands, None) }
+        if ticket.is_some() { self.push_chunk(commands, ticket, None) } else { self.push(commands) }
+    }
+
+    pub(crate) fn push_handshake(&mut self, command: Bytes, ticket: Ticket, waiter: Waiter) {
+        self.push_chunk(command, Some(ticket), Some(waiter));
     }
 
     fn push_chunk(&mut self, bytes: Bytes, ticket: Option<Ticket>, waiter: Option<Waiter>) {
@@ -121,7 +132,7 @@ impl Pending {
 
     fn queue(&mut self, chunk: ChunkRef) {
         self.chunks[chunk.1].forwarded_in = None;
-        match self.chunks[chunk.1].ticket {
+        match self.chunks[chunk.1].shared_by() {
             Some(ticket) => self.fresh.push_back((ticket, chunk)),
             None => self.urgent.push_back(chunk),
         }
@@ -174,7 +185,7 @@ impl Pending {
     fn fits(&self, (serial, index): ChunkRef, part: Part, window: usize) -> bool {
         let Some(chunk) = self.chunks.get(index).filter(|chunk| chunk.serial == serial) else { return true };
         let ([main, reserve], bytes) = (self.forwarded_bytes, chunk.bytes.len());
-        let may_overtake = || match chunk.ticket {
+        let may_overtake = || match chunk.shared_by() {
             Some(ticket) => self.bytes_through(ticket.stream, index).is_some_and(|sum| sum <= window / 64),
             None => self.streams.len() > 1,
         };
@@ -221,13 +232,12 @@ impl Pending {
     /// Removes the first command of a stream if it has this key, after apply has processed it. Returns `None` if no key
     /// matches, otherwise the waiting connection, if any.
     pub(crate) fn complete(&mut self, key: Key) -> Option<Option<Waiter>> {
-        match key {
-            _ if self.chunks.is_empty() => None,
-            Key::Write(id) if let Some(waiter) = self.complete_in(id.session.0.cast_unsigned(), key) => {
-                Some(waiter)
-            }
-            _ => self.complete_in(URGENT, key),
+        if self.chunks.is_empty() {
+            return None;
         }
+        key.stream()
+            .and_then(|stream| self.complete_in(stream, key))
+            .or_else(|| self.complete_in(URGENT, key))
     }
 
     fn complete_in(&mut self, stream: u64, key: Key) -> Option<Option<Waiter>> {
@@ -312,13 +322,13 @@ mod tests {
     #[test]
     fn commands_leave_from_the_front_and_the_rest_is_forwarded_again() {
         let mut pending = Pending::default();
-        pending.push(refused(1..=3), None);
-        pending.push(refused(4..=4), None);
+        pending.push(refused(1..=3));
+        pending.push(refused(4..=4));
         assert_eq!(pending.take_new(usize::MAX).count(), 2);
         assert!(!pending.has_new());
         assert_eq!(pending.complete(key(2)), None, "not before the first");
         assert_eq!(pending.complete(key(1)), Some(None));
-        pending.push(refused(5..=5), None);
+        pending.push(refused(5..=5));
         assert_eq!(pending.take_new(usize::MAX).collect::<Vec<_>>(), [refused(5..=5)]);
         pending.forward_again();
         assert_eq!(
@@ -335,7 +345,7 @@ mod tests {
     fn forwarded_bytes_are_bounded_by_the_window() {
         let mut pending = Pending::default();
         for number in 1..=3 {
-            pending.push(refused(number..=number), None);
+            pending.push(refused(number..=number));
         }
         let one = refused(1..=1).len();
         assert_eq!(pending.take_new(3 * one - 1).count(), 2);
@@ -349,7 +359,7 @@ mod tests {
     fn an_applied_command_frees_its_share_of_the_window() {
         let mut pending = Pending::default();
         for number in 1..=5 {
-            pending.push(refused(number..=number), None);
+            pending.push(refused(number..=number));
         }
         let one = refused(1..=1).len();
         let sizes = |pending: &Pending| (pending.bytes(), pending.forwarded_bytes());
@@ -367,7 +377,7 @@ mod tests {
     fn many_commands_are_kept_in_pieces_of_whole_ones() {
         let mut pending = Pending::default();
         let count = 3 * CHUNK_BYTES as u64 / refused(1..=1).len() as u64;
-        pending.push(refused(1..=count), None);
+        pending.push(refused(1..=count));
         let pieces: Vec<Bytes> = pending.take_new(usize::MAX).collect();
         assert!(pieces.len() >= 3 && pieces.iter().all(|piece| piece.len() < CHUNK_BYTES + 100));
         assert_eq!(pieces.concat(), refused(1..=count));
@@ -452,8 +462,8 @@ mod tests {
         let waiter =
             Waiter { frontend: FrontendId(1), connection: ConnToken { id: crate::ConnId(2), serial: 3 } };
         let mut pending = Pending::default();
-        pending.push(refused(1..=1), None);
-        pending.push(refused(2..=2), Some(waiter));
+        pending.push(refused(1..=1));
+        pending.push_handshake(refused(2..=2), ostler_fairness::SessionWork::Open.ticket(1, 0), waiter);
         assert_eq!(pending.discard_all(), [waiter]);
         assert_eq!((pending.bytes(), pending.has_new()), (0, false));
     }

@@ -12,9 +12,10 @@ mod snapshot_interval;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use ostler_fairness::Run;
+use ostler_fairness::{Run, SessionWork};
 use ostler_recorder::{Ended, Recorder};
 use ostler_tree::incremental_apply::{StateLock as _, Suspension};
 use ostler_tree::{
@@ -284,6 +285,12 @@ pub struct Replica {
     held_bytes: Vec<usize>,
 }
 
+fn encoded(command: &Command<'_>) -> Bytes {
+    let mut buffer = CommandBuffer::default();
+    buffer.push_command(command);
+    buffer.take_bytes()
+}
+
 /// Returns the command that closes an earlier session of a restarted program.
 pub(crate) fn end_of_replaced(session: SessionId, generation: Generation, state: &State) -> Command<'static> {
     Command::EndSession {
@@ -384,7 +391,7 @@ impl Replica {
         drop(state);
         self.lane = Lane::Registering;
         let (server, nonce) = (self.slot, self.settings.nonce);
-        self.push_pending(&Command::RegisterBoot { server, boot, nonce }, None);
+        self.push_pending(&Command::RegisterBoot { server, boot, nonce });
     }
 
     /// Records that the connections of these sessions have ended.
@@ -410,10 +417,12 @@ impl Replica {
         self.next_inherited = rows.next().map(|(session, _)| session);
     }
 
-    fn push_pending(&mut self, command: &Command<'_>, waiter: Option<Waiter>) {
-        let mut buffer = CommandBuffer::default();
-        buffer.push_command(command);
-        self.pending.push(buffer.take_bytes(), waiter);
+    fn push_pending(&mut self, command: &Command<'_>) {
+        self.pending.push(encoded(command));
+    }
+
+    fn push_handshake(&mut self, work: SessionWork, command: &Command<'_>, waiter: Waiter) {
+        self.pending.push_handshake(encoded(command), work.ticket(work.stream(self.slot), 0), waiter);
     }
 
     /// Takes numbered commands and handshakes of a frontend.
@@ -484,7 +493,7 @@ impl Replica {
                     crate::hash_secret(&ostler_types::session_password(session))
                 });
                 let create = Command::CreateSession { server, boot, number, timeout_ms, secret_hash };
-                self.push_pending(&create, Some(waiter));
+                self.push_handshake(SessionWork::Open, &create, waiter);
                 if number == LANE_NUMBERS {
                     // The numbers of this boot are used up. Further sessions wait for the registration of the next
                     // boot.
@@ -494,7 +503,7 @@ impl Replica {
             }
             Handshake::Attach { session, seen, secret, .. } => {
                 let attach = Command::Attach { session, seen, timeout_ms, server, secret };
-                self.push_pending(&attach, Some(waiter));
+                self.push_handshake(SessionWork::Resume, &attach, waiter);
             }
         }
     }
@@ -502,7 +511,7 @@ impl Replica {
     fn register_after(&mut self, boot: u32) {
         self.lane = Lane::Registering;
         let (server, nonce) = (self.slot, self.settings.nonce);
-        self.push_pending(&Command::RegisterBoot { server, boot: boot + 1, nonce }, None);
+        self.push_pending(&Command::RegisterBoot { server, boot: boot + 1, nonce });
     }
 
     /// Takes the next numbered commands that have not been forwarded to the current leader.
@@ -870,7 +879,7 @@ impl Replica {
                 Some(&(_, frontend)) => self.published[frontend.0 as usize]
                     .push(Published::ProgramStarted { session, generation }),
                 // This server has restarted since, so the connection is closed.
-                None => self.push_pending(&end_of_replaced(session, generation, state), None),
+                None => self.push_pending(&end_of_replaced(session, generation, state)),
             }
         }
     }

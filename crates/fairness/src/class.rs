@@ -2,6 +2,10 @@
 
 use std::net::IpAddr;
 
+use ostler_types::Slot;
+
+use crate::{Ticket, cost};
+
 /// Capacity is divided among groups by weight, then equally among the members of a group, then equally among a member's
 /// sessions. Servers exchange classes, so the hashes are part of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +25,43 @@ impl Class {
 
     pub fn of_address(address: IpAddr, namespace: &[u8]) -> Class {
         Class { group: hash_address(address), member: hash(namespace), weight: 1 }
+    }
+}
+
+/// The kinds of commands that change sessions. Each kind is one group, so that a storm from many addresses gets no more than a flood
+/// from one. The numbers are part of the peer protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionWork {
+    Open = 1,
+    Resume = 2,
+    Close = 3,
+    Expire = 4,
+}
+
+impl SessionWork {
+    /// The weight of the work that has a deadline: a late resume loses its session, and a late expiry keeps a lock.
+    const DEADLINE_WEIGHT: u32 = 8;
+
+    /// Returns the stream in which one server's commands of this kind keep their order.
+    pub const fn stream(self, server: Slot) -> u64 {
+        (self as u64) << 8 | server.0 as u64
+    }
+
+    /// Returns the ticket of a command in `stream` that deletes this many ephemeral znodes.
+    pub fn ticket(self, stream: u64, ephemerals: usize) -> Ticket {
+        let weight =
+            if matches!(self, SessionWork::Resume | SessionWork::Expire) { Self::DEADLINE_WEIGHT } else { 1 };
+        let cost = cost::of_session(ephemerals as u64).try_into().unwrap_or(u32::MAX);
+        Ticket::new(stream, Class { group: self.group(), member: 0, weight }, cost)
+    }
+
+    pub(crate) fn group(self) -> u64 {
+        (self as u64).wrapping_neg()
+    }
+
+    pub fn of(class: Class) -> Option<SessionWork> {
+        use SessionWork::*;
+        [Open, Resume, Close, Expire].into_iter().find(|work| work.group() == class.group)
     }
 }
 

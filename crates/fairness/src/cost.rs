@@ -9,6 +9,12 @@ pub fn of_write(bytes: usize, znodes: u64) -> u64 {
     4 + 2 * znodes + bytes as u64 / 256
 }
 
+/// Opening, resuming or ending a session, with its records and its connection.
+#[inline]
+pub fn of_session(ephemerals: u64) -> u64 {
+    32 + 2 * ephemerals
+}
+
 /// Building ACLs that take `bytes` of memory. Entries of the scheme `auth` can make them much larger than the command.
 #[inline]
 pub fn of_acls(bytes: u64) -> u64 {

@@ -25,7 +25,7 @@ use ostler_types::time::MonoTime;
 
 pub use accounts::{Accounts, Held, Holder};
 pub use backlog::Backlog;
-pub use class::Class;
+pub use class::{Class, SessionWork};
 pub use fan_out::{FanOut, FanOutTable, MAX_WATCHED_PATHS, WatchedPath};
 pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
 pub use log_schedule::LogSchedule;

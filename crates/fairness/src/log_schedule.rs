@@ -18,8 +18,8 @@ use ostler_types::LogIndex;
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 
-use crate::Map;
 use crate::queue::{FairQueue, Size, Ticket};
+use crate::{Map, SessionWork};
 use contention::Contention;
 use deliveries::Deliveries;
 use demand::Demand;
@@ -29,6 +29,11 @@ use gap::Gap;
 const WINDOW_US: usize = 4_000;
 /// Bounds of the window. It grows to the latency of a commit, so that slow disks and links keep their throughput.
 const WINDOW_BOUNDS_US: (u64, u64) = (128, 100_000);
+/// While its oldest write waits longer than this many windows, the window grows. So a disk that has just become slow leaves this
+/// fraction of the capacity. Overload has that effect only if commands take this many times their cost.
+const STALL_WINDOWS: u64 = 16;
+/// A new leader relies on its estimate of the latency for this long. Under a flood, no sample would correct it.
+const ASSUMED_LATENCY_MS: Millis = Millis(10_000);
 /// Without contention the window is this many times as wide.
 const ALONE_FACTOR: u64 = 8;
 /// The same for long writes, which take longer to commit, and the least number of them that it holds.
@@ -116,8 +121,13 @@ pub struct LogSchedule<T> {
     undelivered: Occupied,
     /// Moving average of the time from release to apply while the log is nearly empty, in microseconds.
     latency_us: u64,
+    /// The latency that a new leader assumes at least, and until when.
+    assumed_latency: Option<(u64, MonoTime)>,
     /// The position after the last sample.
     sample_end: u64,
+    /// The cost of the [`SessionWork`] that is queued or in the log, and the part of it that resumes sessions.
+    session_cost: u64,
+    resume_cost: u64,
     contention: Contention,
     demand: Demand,
     gap: Gap,
@@ -136,7 +146,10 @@ impl<T> Default for LogSchedule<T> {
             in_log: Occupied::new(1),
             undelivered: Occupied::new(EVENTS_DIVISOR),
             latency_us: 0,
+            assumed_latency: None,
             sample_end: 0,
+            session_cost: 0,
+            resume_cost: 0,
             contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
@@ -148,11 +161,28 @@ impl<T> Default for LogSchedule<T> {
 }
 
 impl<T> LogSchedule<T> {
-    /// Takes consecutive writes of one session. They are appended at once or by a later [`release`](Self::release).
+    /// Creates the schedule of a new leader, which expects this commit latency. It may get no sample while the clients of its
+    /// predecessor return.
+    pub fn with_latency(latency: Millis, now: MonoTime) -> Self {
+        LogSchedule {
+            assumed_latency: Some((latency.get() * 1_000, now + ASSUMED_LATENCY_MS)),
+            ..Self::default()
+        }
+    }
+
+    /// Takes consecutive commands of one stream. They are appended at once or by a later [`release`](Self::release).
     pub fn submit(&mut self, ticket: Ticket, value: T, now: MonoTime, append: impl FnOnce(T) -> u64) {
         let (window, cost) = (self.window(), u64::from(ticket.cost));
         self.record_load(now);
-        self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
+        let work = SessionWork::of(ticket.class);
+        if let Some(work) = work {
+            self.session_cost += cost;
+            self.resume_cost += if work == SessionWork::Resume { cost } else { 0 };
+        }
+        // Single sessions come and go all the time, and must not narrow the window of a client that writes alone.
+        if work.is_none() || self.session_cost >= window {
+            self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
+        }
         let size = if cost > window / 2 { Size::Long } else { Size::Short };
         let is_counted = self.contention.holds(now);
         let is_heavy = is_counted && self.demand.arrived(ticket, window, now);
@@ -166,7 +196,11 @@ impl<T> LogSchedule<T> {
         // A quiet application may share its address or tenant with a flood, and must not be held back with it.
         let is_quiet =
             || !is_heavy || !self.queue.has_class(ticket.class) && self.demand.may_skip_queue(ticket);
-        if is_counted && self.fits_light(ticket) && is_quiet() && !self.queue.has_stream(ticket.stream) {
+        if (is_counted || work.is_some())
+            && self.fits_light(ticket)
+            && is_quiet()
+            && !self.queue.has_stream(ticket.stream)
+        {
             if is_heavy {
                 self.queue.charge(ticket);
             }
@@ -174,11 +208,28 @@ impl<T> LogSchedule<T> {
         }
         let is_backlog = is_counted && (size == Size::Long || self.queue.has_class(ticket.class));
         let is_quiet = is_counted && !is_backlog && !self.queue.has_stream(ticket.stream);
-        self.queue.push(
-            ticket,
-            size,
-            Waiting { value, since: is_backlog.then_some(now), is_counted, is_quiet },
-        );
+        let since = (is_backlog && work.is_none()).then_some(now);
+        self.queue.push(ticket, size, Waiting { value, since, is_counted, is_quiet });
+    }
+
+    /// Whether commands of this stream are queued.
+    pub fn is_queued(&self, stream: u64) -> bool {
+        self.queue.has_stream(stream)
+    }
+
+    /// Whether a resume is queued or awaits its apply.
+    pub fn has_resumes(&self) -> bool {
+        self.resume_cost > 0
+    }
+
+    /// Appends all queued resumes, whatever the window holds.
+    pub fn release_resumes(&mut self, now: MonoTime, mut append: impl FnMut(T) -> u64) {
+        let group = SessionWork::Resume.group();
+        while let Some((ticket, waiting)) =
+            [Size::Short, Size::Long].into_iter().find_map(|size| self.queue.pop_from(group, size))
+        {
+            self.record(ticket, Part::Short, waiting.is_counted, append(waiting.value), now);
+        }
     }
 
     /// Appends the queued writes that are due.
@@ -219,6 +270,11 @@ impl<T> LogSchedule<T> {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);
             }
             self.in_log.remove(write.ticket.cost, write.part);
+            if let Some(work) = SessionWork::of(write.ticket.class) {
+                let cost = u64::from(write.ticket.cost);
+                self.session_cost -= cost;
+                self.resume_cost -= if work == SessionWork::Resume { cost } else { 0 };
+            }
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);
             }
@@ -270,7 +326,8 @@ impl<T> LogSchedule<T> {
     }
 
     fn window(&self) -> u64 {
-        self.latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
+        let latency_us = self.latency_us.max(self.assumed_latency.map_or(0, |(latency_us, _)| latency_us));
+        latency_us.max(scaled(WINDOW_US) as u64).clamp(WINDOW_BOUNDS_US.0, WINDOW_BOUNDS_US.1)
     }
 
     fn is_nearly_empty(&self) -> bool {
@@ -278,6 +335,7 @@ impl<T> LogSchedule<T> {
     }
 
     fn record_load(&mut self, now: MonoTime) {
+        self.assumed_latency.take_if(|(_, until)| *until <= now);
         self.contention.set_load(!self.queue.is_empty() || self.in_log.total() >= self.window(), now);
     }
 
@@ -302,9 +360,13 @@ impl<T> LogSchedule<T> {
     fn has_space(&self, occupied: &Occupied, size: Size, now: MonoTime) -> bool {
         let Occupied { cost: [_, short, long], long_writes, divisor } = *occupied;
         let window = self.window();
+        let for_stall = || {
+            let waited_us = self.released.front().map_or(0, |oldest| now.since(oldest.at).get() * 1_000);
+            (waited_us / STALL_WINDOWS).min(WINDOW_BOUNDS_US.1) / divisor
+        };
         match (size, self.contention.holds(now)) {
-            (Size::Short, true) => short < window.div_ceil(divisor),
-            (Size::Short, false) => short < ALONE_FACTOR * window,
+            (Size::Short, true) => short < window.div_ceil(divisor) || short < for_stall(),
+            (Size::Short, false) => short < ALONE_FACTOR * window || short < for_stall(),
             (Size::Long, true) => long_writes == 0,
             (Size::Long, false) => long_writes < LONG_WRITES_ALONE || long < LONG_ALONE_FACTOR * window,
         }

@@ -12,7 +12,8 @@ const RUN_COST_US: usize = 128;
 /// A run that is less than an eighth of a buffer above this size is copied, so that it does not retain the buffer while it waits.
 const SHARED_BUFFER_BYTES: usize = 64 << 10;
 
-/// Consecutive commands. With a ticket they are writes of one session, which is the ticket's stream. Without one they are urgent, and
+/// Consecutive commands. With a ticket they are writes of one session, which is the ticket's stream, or
+/// [`SessionWork`](crate::SessionWork). Without one they are urgent, and
 /// may overtake the commands that have a ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {

@@ -1,5 +1,6 @@
 //! The key by which a server recognizes its own commands in the log.
 
+use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::{Generation, SessionId, Slot, WriteId};
 
@@ -31,6 +32,16 @@ impl Key {
             DecodedCommand::Plain(command) | DecodedCommand::Explained(command, _) => {
                 Key::of_command(command)
             }
+        }
+    }
+
+    /// The stream of a command that has a ticket.
+    pub(crate) fn stream(self) -> Option<u64> {
+        match self {
+            Key::Write(id) => Some(id.session.0.cast_unsigned()),
+            Key::Create(server, ..) => Some(SessionWork::Open.stream(server)),
+            Key::Attach(server, ..) => Some(SessionWork::Resume.stream(server)),
+            Key::Register(..) | Key::Kill(_) | Key::Replace(..) => None,
         }
     }
 

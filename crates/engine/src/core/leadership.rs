@@ -10,7 +10,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 use super::Core;
 use crate::command::membership_context;
 use crate::expiry::EarlierLeases;
-use crate::leader::Leader;
+use crate::leader::{EXPIRIES, Leader};
 use crate::peer::feature_level_of;
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
@@ -76,6 +76,8 @@ impl Core {
     /// Starts the leader's tasks. Called when the first entry of the term is applied.
     pub(super) fn become_leader(&mut self, now: MonoTime) {
         self.start_leader_tasks(now);
+        // The new tracker of expiries does not know that these clients are back.
+        self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
         self.replica.silence.detached.repeat_to(self.replicator.node_id());
         self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
         let may_serve = self.complete_expansion(now);
@@ -137,11 +139,15 @@ impl Core {
         }
     }
 
+    /// Whether an expiry that is decided now would be proposed soon. No client can renew its session during an expansion.
+    pub(super) fn may_expire(&self) -> bool {
+        self.may_propose() && self.expansion.is_complete && !self.schedule.is_queued(EXPIRIES)
+    }
+
     /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
     pub(super) fn run_leader_tasks(&mut self, now: MonoTime, wall_ms: i64) {
         let state = self.replica.state().clone();
-        // No client can renew its session during an expansion.
-        let may_propose = self.may_propose() && self.expansion.is_complete;
+        let may_propose = self.may_expire();
         if self.leader.is_none() {
             return;
         }
@@ -155,6 +161,11 @@ impl Core {
             self.effects.push(super::CoreEffect::Notice(super::CoreNotice::ExpiryAlarm(alarm)));
         }
         leader.collect_own(&mut self.batch);
+        for expiries in leader.take_expiries(&state) {
+            self.schedule(expiries, now);
+            // Proposing these as a second round fills the disk queue, which blocks further expiries while the disk is stalled.
+            self.batch.mark_urgent();
+        }
         if !self.expansion.is_complete && self.complete_expansion(now) {
             self.start_leader_tasks(now);
         }

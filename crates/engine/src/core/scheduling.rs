@@ -1,13 +1,14 @@
 //! Passes commands to the leader, and there through the fair schedule into the log (decision 20).
 
 use bytes::Bytes;
-use ostler_fairness::{Run, Tickets};
+use ostler_fairness::{Run, SessionWork, Ticket, Tickets};
 use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 
 use super::Core;
-use crate::peer::{FAIRNESS_VERSION, PeerFrame};
+use crate::command::{session_taken_by, split_commands};
+use crate::peer::{FAIRNESS_VERSION, PeerFrame, SESSION_WORK_VERSION};
 
 /// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;
@@ -27,7 +28,12 @@ impl Core {
             return;
         }
         let (Some(leader), term) = self.known else { return };
-        let has_schedule = self.peer_version(leader) >= FAIRNESS_VERSION;
+        let version = self.peer_version(leader);
+        // An older leader would let its expiries overtake the handshakes in its queue.
+        let is_understood = |ticket: &Ticket| match SessionWork::of(ticket.class) {
+            Some(SessionWork::Open | SessionWork::Resume) => version >= SESSION_WORK_VERSION,
+            _ => version >= FAIRNESS_VERSION,
+        };
         // Overflowing the send queue would break the link, and break it again after every reconnect.
         let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
         let mut next = self.replica.next_to_forward(window);
@@ -36,7 +42,7 @@ impl Core {
             while let Some(run) = next.take_if(|run| {
                 commands.is_empty() || commands.len() + run.commands.len() <= scaled(FORWARD_BYTES)
             }) {
-                if let Some(ticket) = run.ticket.filter(|_| has_schedule) {
+                if let Some(ticket) = run.ticket.filter(is_understood) {
                     tickets.add(commands.len()..commands.len() + run.commands.len(), ticket);
                 }
                 commands.extend_from_slice(&run.commands);
@@ -48,10 +54,19 @@ impl Core {
 
     /// Takes commands for the log. Those of an older release have no tickets, and keep their order as its servers require.
     pub(super) fn schedule(&mut self, Run { ticket, commands }: Run, now: MonoTime) {
+        let resumes = ticket.filter(|it| SessionWork::of(it.class) == Some(SessionWork::Resume));
+        let resumes = resumes.map(|ticket| (ticket.stream, commands.clone()));
         let mut append = |commands: Bytes| self.batch.append(&commands);
         match ticket {
             Some(ticket) => self.schedule.submit(ticket, commands, now, append),
             None => drop(append(commands)),
+        }
+        // An expiry could overtake a resume that waits.
+        if let Some((_, commands)) = resumes.filter(|(stream, _)| self.schedule.is_queued(*stream))
+            && let Some(leader) = &mut self.leader
+        {
+            let sessions = split_commands(&commands).filter_map(session_taken_by);
+            sessions.for_each(|session| leader.expiry.touch(session, now));
         }
     }
 

@@ -213,6 +213,17 @@ impl Core {
         }
     }
 
+    /// Estimates the time that a commit takes if this server leads, from the round trips and the disks of a majority.
+    pub(super) fn least_commit_latency(&self) -> Millis {
+        let links =
+            self.membership.voters.iter().filter_map(|node| self.links.get(node).filter(|link| link.up));
+        let others =
+            links.filter_map(|link| Some(link.service.round_trip?.shortest + link.service.report.times.disk));
+        let mut latencies: Vec<Millis> = others.chain([self.service.times.disk]).collect();
+        latencies.sort_unstable();
+        latencies[(self.membership.voters.len() / 2).min(latencies.len() - 1)]
+    }
+
     /// Whether the link to a node is up, and has recently delivered something.
     pub(super) fn is_heard(&self, node: NodeId, now: MonoTime) -> bool {
         self.links.get(&node).is_some_and(|link| link.up && now.since(link.heard) < REPORT_TTL_MS)

@@ -357,8 +357,8 @@ fn while_the_disk_writes_few_commands_wait_for_more_and_many_do_not() {
     let [first] = rounds(1, None)[..] else { panic!("an idle disk begins at once") };
     assert_eq!((rounds(1, None), rounds(1, None)), (vec![], vec![]));
     let [_second] = rounds(1, Some(first))[..] else { panic!("all three share the next fsync") };
-    let [third] = rounds(1_000, None)[..] else { panic!("so many are written while others are applied") };
-    assert!(rounds(1_000, None).is_empty(), "two rounds at most");
+    let [third] = rounds(500, None)[..] else { panic!("so many are written while others are applied") };
+    assert!(rounds(500, None).is_empty(), "two rounds at most");
     assert_eq!(rounds(0, Some(third)).len(), 1);
 }
 

@@ -5,6 +5,7 @@
 
 mod acl_entries;
 
+use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot};
@@ -23,8 +24,8 @@ use crate::ConnId;
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
 
-/// The close of a session with more ephemeral znodes than this is scheduled like a write.
-const URGENT_EPHEMERALS: usize = 256;
+/// The close of a session with more ephemeral znodes than this is charged to its client.
+const UNCHARGED_EPHEMERALS: usize = 256;
 /// Limit for the expanded ACLs of a write, as a multiple of `jute.maxbuffer` or 1 MiB, whichever is larger.
 const MAX_ACL_EXPANSION: u64 = 64;
 /// Bytes of writes in flight that can create about a thousand znodes.
@@ -237,10 +238,12 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner: state.session(connection.session).map_or(Slot::NONE, |row| row.server),
         });
-        // A close is urgent unless it must follow writes, or is a large delete.
-        let ephemerals = state.ephemeral_count_of(connection.session);
-        if connection.queue().has_writes() || ephemerals > URGENT_EPHEMERALS {
+        let (session, ephemerals) = (connection.session, state.ephemeral_count_of(connection.session));
+        if ephemerals > UNCHARGED_EPHEMERALS {
             self.charge_write(id, start, Cost { znodes: ephemerals as u64, ..Cost::default() }, now);
+        } else {
+            let ticket = SessionWork::Close.ticket(session.0.cast_unsigned(), ephemerals);
+            self.commands.tickets.add(start..self.commands.len(), ticket);
         }
         self.track_write(id, request.released(0));
     }

@@ -100,7 +100,7 @@ impl World {
 
     /// The frontend hands in commands, and they are applied.
     fn carry_out(&mut self, commands: &[Bytes]) {
-        self.replica.pending.push(commands.concat().into(), None);
+        self.replica.pending.push(commands.concat().into());
         self.settle();
     }
 
@@ -270,7 +270,7 @@ fn a_boot_has_a_number_of_its_own() {
 fn a_handshake_waits_for_a_large_backlog_of_closed_connections() {
     let (mut world, mut client) = World::with_client();
     let large = Request::SetData { path: "/".into(), data: Some(&[0; 1 << 20]), version: -1 };
-    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large), None));
+    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large)));
     world.ask_session();
     assert_eq!(world.replica.early.len(), 1);
     for write in world.take_new() {
@@ -279,7 +279,7 @@ fn a_handshake_waits_for_a_large_backlog_of_closed_connections() {
     world.settle();
     assert_eq!(world.replica.state.read().sessions().len(), 2);
 
-    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large), None));
+    (0..9).for_each(|_| world.replica.pending.push(client.write(OpCode::SetData, &large)));
     world.ask_session();
     let mut commands = CommandBuffer::default();
     commands.held_bytes = 9 << 20;

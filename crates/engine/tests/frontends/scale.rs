@@ -33,6 +33,8 @@ fn ten_thousand_expiries_let_a_writer_through() {
         peers.push(peer);
     }
     world.settle();
+    // The schedule waits briefly for more of a flood.
+    world.advance(Millis(10));
     for (i, &peer) in peers.iter().enumerate() {
         assert!(world.handshake_answer(peer).is_some());
         world.ask(peer, 1, &create(&format!("/e{i}"), EPHEMERAL));

@@ -336,3 +336,64 @@ fn a_flood_is_not_held_to_the_rate_of_one_that_waits_for_a_follower() {
     }
     assert!(released[0] > 1_400 && (24..=35).contains(&released[1]), "{released:?}");
 }
+
+/// Keeps this many commands of a kind outstanding, each for another session.
+fn sessions(work: SessionWork, count: u64) -> Client {
+    let Ticket { class, cost, .. } = work.ticket(0, 1);
+    Client { class, sessions: count, depth: 1, cost }
+}
+
+const SESSION_WORK: [SessionWork; 4] =
+    [SessionWork::Open, SessionWork::Resume, SessionWork::Close, SessionWork::Expire];
+
+#[test]
+fn a_storm_delays_a_small_write_or_another_kind_of_session_work_by_one_window() {
+    for storm in SESSION_WORK {
+        let others = SESSION_WORK.into_iter().filter(|&work| work != storm).map(|work| sessions(work, 1));
+        for other in others.chain([client(1, 1, (1, 1), 6)]) {
+            let [storm, other] = run(1, [sessions(storm, 10_000), other]);
+            assert!(
+                storm.share >= 90 && other.slowest_ms <= 8 && storm.waited_ms == 0,
+                "{storm:?} {other:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn resumes_and_expiries_get_most_of_the_capacity_beside_a_flood() {
+    for (work, shares) in SESSION_WORK.into_iter().zip([45..=55, 80..=95, 45..=55, 80..=95]) {
+        let [storm, flood] = run(1, [sessions(work, 10_000), client(1, 1, (8, 1_000), 6)]);
+        assert!(shares.contains(&storm.share) && flood.share >= 5, "{work:?}: {storm:?} {flood:?}");
+    }
+}
+
+#[test]
+fn single_sessions_skip_the_queue_of_a_client_that_writes_alone_and_leave_it_the_wide_window() {
+    let flood = client(1, 1, (8, 1_000), 6);
+    let (mut schedule, now) = (LogSchedule::default(), MonoTime(1));
+    for _ in 0..10_000 {
+        schedule.submit(Ticket::new(1, flood.class, flood.cost), (), now, |()| 0);
+    }
+    assert!(schedule.is_queued(1));
+    for work in SESSION_WORK {
+        schedule.submit(work.ticket(2, 0), (), now, |()| 0);
+        assert!(!schedule.is_queued(2) && !schedule.contention.holds(now), "{work:?}");
+    }
+}
+
+#[test]
+fn a_storm_keeps_a_sixteenth_of_the_capacity_if_commits_have_just_become_slow() {
+    let [storm, _] = run(800, [sessions(SessionWork::Expire, 10_000), client(1, 1, (1, 1), 6)]);
+    assert!(storm.share >= 5, "{storm:?}");
+}
+
+#[test]
+fn a_new_leader_assumes_a_latency_only_for_a_while() {
+    let mut schedule = LogSchedule::<()>::with_latency(Millis(50), MonoTime::ZERO);
+    let windows = [9_999, 10_000].map(|now| {
+        schedule.applied(0, LogIndex(1), MonoTime(now));
+        schedule.window()
+    });
+    assert_eq!(windows, [50_000, LogSchedule::<()>::default().window()]);
+}

@@ -81,3 +81,18 @@ fn a_link_that_allows_nothing_new_writes_nothing_into_the_log() {
     world.pass(Millis(100));
     assert_eq!(world.core(1).applied(), before);
 }
+
+#[test]
+fn a_leader_of_release_0_4_gets_handshakes_without_tickets() {
+    for (version, has_tickets) in [(8, false), (PEER_VERSION, true)] {
+        let mut world = World::led_by_first(3);
+        world.link(1, 2, version);
+        world.ask_session(2);
+        world.settle();
+        let tickets = world.sent.iter().filter_map(|(.., frame)| match frame {
+            PeerFrame::Forward { tickets, .. } => Some(!tickets.is_empty()),
+            _ => None,
+        });
+        assert_eq!((tickets.collect(), world.sessions(2)), (vec![has_tickets], 1));
+    }
+}

@@ -29,6 +29,7 @@ mod scheduling;
 mod service;
 mod session_reports;
 mod silences;
+mod slow_commits;
 mod survival;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -322,6 +323,7 @@ pub struct Core {
     /// Number of this leader's commands that are applied. The schedule's positions count commands.
     applied_commands: u64,
     group_commit: GroupCommit,
+    commit_timer: slow_commits::CommitTimer,
     /// The last observed leader and term.
     known: (Option<NodeId>, Term),
     /// The last leader that was known, with its term. It has the commands that were forwarded.
@@ -400,6 +402,7 @@ impl Core {
             schedule: LogSchedule::default(),
             applied_commands: 0,
             group_commit: GroupCommit::default(),
+            commit_timer: Default::default(),
             can_forward: false,
             links: BTreeMap::new(),
             unborn: BTreeMap::new(),
@@ -481,6 +484,7 @@ impl Core {
         self.count_log_syncs();
         self.announce_detached(now);
         self.share_load(now);
+        self.expedite_resumes(now);
         self.forget_added_prospects();
         self.observe_expansion(now);
         self.measure_service(now);
@@ -667,6 +671,7 @@ impl Core {
             PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
             PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
             PeerFrame::Service(frame) => self.handle_service_report(node, *frame, now),
+            PeerFrame::Received { term, index } => self.accept_resumes(term, index),
             PeerFrame::Findings(all) => self.handle_findings(all, now),
             PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
@@ -921,6 +926,7 @@ impl Core {
             }
             // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
+            self.commit_timer = Default::default();
             (self.schedule, self.applied_commands) =
                 (LogSchedule::with_latency(self.least_commit_latency(), now), 0);
             self.agreement.restart();
@@ -966,7 +972,7 @@ impl Core {
     /// Whether Raft and the disk can accept another entry now.
     fn may_propose(&self) -> bool {
         self.replicator.may_propose()
-            && self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
+            && (self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT || self.commit_timer.must_propose)
             && !self.is_held_by_own_disk()
     }
 
@@ -978,7 +984,10 @@ impl Core {
     fn propose(&mut self, now: MonoTime, wall_ms: i64) {
         self.group_commit.set_time(now.get() * 1_000);
         let is_due = self.group_commit.is_due(self.rounds.in_flight(), &self.batch);
-        if self.batch.is_empty() || !is_due || !self.may_propose() {
+        let is_due =
+            !self.batch.is_empty() && (is_due || self.commit_timer.must_propose) && self.may_propose();
+        self.commit_timer.must_propose = false;
+        if !is_due {
             return;
         }
         let stamp = self.log_time(now, wall_ms);

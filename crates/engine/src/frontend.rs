@@ -568,6 +568,12 @@ impl Frontend {
         Some(self.connections.get(id)?.session)
     }
 
+    /// Returns the generation that a connection has or is about to get.
+    #[cfg(feature = "simulation")]
+    pub fn generation_of(&self, id: ConnId) -> Option<ostler_types::Generation> {
+        Some(self.connections.get(id)?.generation)
+    }
+
     /// Returns all watches with their sessions, in one step however many they are.
     pub fn watch_info(&self) -> Vec<WatchInfo> {
         self.watches

@@ -14,6 +14,8 @@ use crate::silence::{DetachedSession, Silences, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 9;
+/// First version in which a leader announces the entries that a majority has received.
+pub(crate) const RECEIVED_VERSION: u16 = 9;
 /// First version in which urgent frames overtake [bulk](is_bulk) ones.
 pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which followers send receipts for entries that are not durable yet.
@@ -101,6 +103,7 @@ mod kind {
     pub(super) const EDITED_LINES: u8 = 18;
     pub(super) const PROSPECTIVE: u8 = 19;
     pub(super) const SERVICE: u8 = 20;
+    pub(super) const RECEIVED: u8 = 21;
 }
 
 /// One frame between two cores.
@@ -180,6 +183,8 @@ pub enum PeerFrame {
     Prospective(ServerId),
     /// The sender's measurements of its service. Since version 8.
     Service(Box<ServiceFrame>),
+    /// A majority has the entries of the leader of `term` up to `index`, at least in memory. Since version 9.
+    Received { term: Term, index: LogIndex },
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -335,6 +340,11 @@ impl PeerFrame {
                 out.put_u8(kind::SERVICE);
                 frame.put(&mut out);
             }
+            PeerFrame::Received { term, index } => {
+                out.put_u8(kind::RECEIVED);
+                out.put_u64(term.0);
+                out.put_u64(index.0);
+            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -439,6 +449,10 @@ impl PeerFrame {
             kind::SERVICE => PeerFrame::Service(Box::new(
                 ServiceFrame::read(&mut bytes).ok_or(FrameError::Malformed("service report"))?,
             )),
+            kind::RECEIVED => PeerFrame::Received {
+                term: Term(bytes.try_get_u64().map_err(cut)?),
+                index: LogIndex(bytes.try_get_u64().map_err(cut)?),
+            },
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
@@ -498,6 +512,7 @@ mod tests {
             PeerFrame::Memory { is_short: true },
             PeerFrame::EditedLines([(7.into(), ServerSpec::parse("a:1:2;3").unwrap())].into()),
             PeerFrame::Prospective(4.into()),
+            PeerFrame::Received { term: Term(3), index: LogIndex(9) },
             PeerFrame::Service(Box::new(ServiceFrame {
                 clock: MonoTime(5),
                 echoes: vec![crate::Echo { node: NodeId(2), clock: MonoTime(3), held: Millis(4) }],

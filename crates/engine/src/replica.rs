@@ -7,6 +7,7 @@ mod audited;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 pub(crate) mod restore_subtree;
+mod resumes;
 mod snapshot_interval;
 
 use std::collections::VecDeque;

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ostler_types::NodeId;
+use ostler_types::{LogIndex, NodeId};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Progress, ProgressState};
 
@@ -197,10 +197,33 @@ impl Replicator {
     /// Entries from the disk have a window of their own (`catch_up`).
     fn probe_full_window(&mut self, node: u64) -> bool {
         let progress = self.follower(node);
-        let is_full = progress.state == ProgressState::Replicate && progress.is_paused();
-        let index = progress.next_idx - 1;
+        progress.state == ProgressState::Replicate && progress.is_paused() && self.send_empty_append(node)
+    }
+
+    /// Asks the followers for receipts of the entries that they have not confirmed. A follower sends none for the entries that arrive
+    /// before its disk has proved slow.
+    pub fn request_receipts(&mut self) {
+        for peer in self.progress().into_iter().filter(|peer| peer.voter) {
+            let progress = self.follower(peer.node.0);
+            if progress.state == ProgressState::Replicate && peer.received.0 + 1 < progress.next_idx {
+                self.send_empty_append(peer.node.0);
+            }
+        }
+    }
+
+    /// Returns the last entry that a majority of the voters has in its log or its memory, if this node leads.
+    pub fn received_by_majority(&self) -> Option<LogIndex> {
+        let others = self.progress().into_iter().filter(|peer| peer.voter).map(|peer| peer.received);
+        let mut received: Vec<LogIndex> = others.chain([self.last_index()]).collect();
+        received.sort_unstable();
+        self.is_leader().then(|| received[(received.len() - 1) / 2])
+    }
+
+    /// Sends an append without entries that follows those sent so far. Returns whether it did.
+    fn send_empty_append(&mut self, node: u64) -> bool {
+        let index = self.follower(node).next_idx - 1;
         let raft = &mut self.node.raft;
-        let (true, Ok(log_term @ 1..)) = (is_full, raft.raft_log.term(index)) else { return false };
+        let Ok(log_term @ 1..) = raft.raft_log.term(index) else { return false };
         let append = Message {
             msg_type: MessageType::MsgAppend,
             from: raft.id,

@@ -61,6 +61,7 @@ impl Core {
             woken,
             effects,
             group_commit: _,
+            commit_timer: _,
             // One item for each member, and for each round of the backlog.
             disk_lags: _,
             applied_zxids: _,

@@ -306,6 +306,8 @@ pub(super) struct Connection {
     pub(super) phase: Phase,
     pub(super) session: SessionId,
     pub(super) generation: Generation,
+    /// Set while the client has its ConnectResponse, but the attach is not applied. Only pings and authentication are served then.
+    pub(super) is_attaching: bool,
     pub(super) sequence: Sequence,
     pub(super) timeout_ms: u32,
     pub(super) auth: Arc<[AuthId]>,
@@ -356,6 +358,7 @@ impl Connection {
             phase: Phase::Fresh,
             session: SessionId::NONE,
             generation: Generation(0),
+            is_attaching: false,
             sequence: Sequence(0),
             timeout_ms: 0,
             encoded_auth: EncodedAuth::new(&auth),

@@ -66,3 +66,26 @@ fn a_leader_hands_over_when_a_write_to_its_disk_takes_too_long() {
         assert_eq!((run.marks("stuck disks of leaders"), run.reconnects(session)), (1, 0));
     });
 }
+
+#[test]
+fn a_client_resumes_its_session_while_the_quorum_waits_for_a_slow_disk() {
+    for (servers, is_leader_slow, is_leader_target) in
+        [3, 5].into_iter().flat_map(|servers| (0..4).map(move |case| (servers, case & 1 > 0, case & 2 > 0)))
+    {
+        run(servers, |run| {
+            let (leader, followers) = (run.leader(), run.followers());
+            let (lost, left) = followers.split_at(followers.len() / 2);
+            let (moving, writing) = (run.open(&lost[..1], TIMEOUT), run.open(&[leader], TIMEOUT));
+            run.redirect(moving, &[if is_leader_target { leader } else { left[0] }]);
+            run.slow_disk(if is_leader_slow { leader } else { left[0] }, seconds(3), seconds(5));
+            lost.iter().for_each(|&server| run.kill(server));
+            run.start_write(writing);
+            run.time_until("the disconnect", |run| !run.is_connected(moving));
+            let resumed = run.time_until("the resume", |run| run.is_connected(moving));
+            assert!(resumed < millis(900) && run.reconnects(moving) == 0, "{resumed:?}");
+            run.write(moving);
+            assert_eq!(run.reconnects(moving), 1);
+            lost.iter().for_each(|&server| run.start(server));
+        });
+    }
+}

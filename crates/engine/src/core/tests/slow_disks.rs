@@ -2,7 +2,9 @@
 
 use ostler_types::time::Millis;
 
-use super::{CoreEffect, TICK_MS, World};
+use super::clients::session_of;
+use super::*;
+use crate::inbox::Published;
 
 #[test]
 fn writes_wait_for_a_majority_of_the_disks_and_for_no_other() {
@@ -110,4 +112,94 @@ fn backups_may_read_only_what_is_applied_and_durable() {
     world.settle();
     assert!(world.core(2).applied() > before && world.core(3).durable() > before);
     assert_eq!([2, 3].map(|node| world.core(node).status().durable), [before; 2]);
+}
+
+/// Asks `node` to resume a session that was never resumed, on the connection with this serial number.
+fn resume(world: &mut World, node: u64, session: SessionId, serial: u64) {
+    let (connection, received) = (ConnToken { id: ConnId(0), serial }, world.now);
+    let (seen, secret) = (Generation(1), ostler_tree::SecretChange::None);
+    let attach = Handshake::Attach { connection, session, seen, secret, timeout_ms: 4_000, received };
+    world.core(node).replica.receive(FrontendId(0), CommandBuffer::default(), vec![attach], 0, received);
+    world.settle();
+}
+
+/// Lets time pass, and returns the serial numbers of the connections whose attach was accepted.
+fn accepted(world: &mut World) -> Vec<u64> {
+    world.pass(Millis(400));
+    let items = world.inboxes.iter().flat_map(|inbox| inbox.take()).flat_map(|publication| publication.items);
+    let serial = |item| match item {
+        Published::AttachAccepted { connection, generation: Generation(2), .. } => Some(connection.serial),
+        _ => None,
+    };
+    items.filter_map(serial).collect()
+}
+
+/// A leader and a follower of which one has a stalled disk, and the session of the third server, which is dead.
+fn without_commits(stuck: u64) -> (World, SessionId) {
+    let mut world = World::led_by_first(3);
+    world.ask_session(3);
+    world.settle();
+    world.dead.insert(3);
+    world.stuck.insert(stuck);
+    let session = session_of(&mut world, 3);
+    (world, session)
+}
+
+#[test]
+fn only_the_first_of_several_resumes_is_accepted_ahead_of_its_commit() {
+    for case in 0..8 {
+        let [stuck, first, second] = [0, 1, 2].map(|bit| 1 + (case >> bit & 1));
+        let (mut world, session) = without_commits(stuck);
+        resume(&mut world, first, session, 7);
+        resume(&mut world, second, session, 8);
+        assert_eq!((accepted(&mut world), accepted(&mut world)), (vec![7], vec![]), "{case}");
+    }
+}
+
+#[test]
+fn no_resume_is_accepted_behind_the_end_of_its_session_or_without_a_majority() {
+    for (stuck, is_ended) in [(1, true), (2, true), (1, false), (2, false)] {
+        let (mut world, session) = without_commits(stuck);
+        if is_ended {
+            let now = world.now;
+            assert!(world.core(1).kill(session, now, now.get() as i64));
+            world.settle();
+        } else {
+            world.cut.insert((1, 2));
+        }
+        resume(&mut world, 1, session, 7);
+        assert_eq!(accepted(&mut world), [0; 0]);
+    }
+}
+
+#[test]
+fn more_resumes_than_the_window_holds_are_accepted_ahead_of_a_commit() {
+    let mut world = World::led_by_first(3);
+    (0..3_000).for_each(|_| world.ask_session(3));
+    world.settle();
+    world.dead.insert(3);
+    world.stuck.insert(2);
+    let sessions: Vec<SessionId> =
+        world.core(2).replica.state().read().sessions().map(|(id, _)| id).collect();
+    (0..).zip(sessions).for_each(|(serial, session)| resume(&mut world, 2, session, serial));
+    world.pass(Millis(800));
+    assert_eq!(accepted(&mut world), Vec::from_iter(0..3_000));
+}
+
+#[test]
+fn an_expiry_is_proposed_although_resumes_keep_the_disk_busy() {
+    let mut world = World::led_by_first(1);
+    (0..2).for_each(|_| world.ask_session(1));
+    world.settle();
+    let now = world.now;
+    let [(_, resumed), _] = world.core(1).deadlines(now)[..] else { panic!("two sessions") };
+    world.core(1).contact.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
+    world.stuck.insert(1);
+    for serial in 0..20 {
+        resume(&mut world, 1, resumed, serial);
+        world.pass(Millis(250));
+    }
+    let core = world.core(1);
+    let entries = core.replicator.entries(core.applied, core.replicator.last_index()).unwrap();
+    assert!(crate::batch::ends_and_attaches(&entries, 0).any(|(session, _)| session != resumed));
 }

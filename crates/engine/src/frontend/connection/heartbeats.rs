@@ -179,7 +179,8 @@ impl Heartbeats {
 
     /// Records that no more requests are taken from a connection.
     pub(in crate::frontend) fn connection_ended(&mut self, connection: &Connection) {
-        if connection.has_replicated_session() {
+        // Until the attach is applied, its generation may still go to another connection.
+        if connection.has_replicated_session() && !connection.is_attaching {
             self.detach(connection.session, connection.generation);
         }
     }

@@ -3,7 +3,7 @@
 //! Replies are sent in request order; only pings and authentication bypass it. A request that cannot be served at once enters the
 //! connection's [queue](crate::frontend::request::request_queue). The rules are:
 //!
-//! 1. A request waits behind deferred requests and long replies.
+//! 1. A request waits behind deferred requests and long replies, and for its connection's attach.
 //! 2. A read, or a refusal, waits for the earlier writes in flight. So a session reads its own writes. The read is
 //!    [pipelined](crate::frontend::read::pipelined_reads) if a pinned state can serve it and the output has capacity for its reply. Otherwise it
 //!    is deferred.
@@ -31,12 +31,16 @@ impl Connection {
     /// Whether a request of this kind must wait if it arrives now (rules 1 to 3).
     #[inline]
     pub(in crate::frontend) fn must_defer(&self, kind: Kind) -> bool {
-        self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.refusals.is_delayed()
+        self.queue().blocked_len() > 0
+            || self.must_wait_for_writes(kind)
+            || self.refusals.is_delayed()
+            || self.is_attaching
     }
 
     /// Whether the first blocked request must keep waiting.
     fn must_keep_waiting(&self, Entry { request, wait }: &Entry) -> bool {
         self.refusals.is_delayed()
+            || self.is_attaching
             || match wait {
                 Wait::Order => self.must_wait_for_writes(request.kind()),
                 Wait::EarlierReplies => self.queue().has_writes(),
@@ -282,6 +286,12 @@ impl Frontend {
 
     fn answer_ping(&mut self, id: ConnId, state: &State, now: MonoTime) {
         let connection = &mut self.connections[id];
+        // A new leader may lack the attach. Its refusal then takes another commit.
+        if connection.is_attaching
+            && state.session(connection.session).is_none_or(|row| row.generation >= connection.generation)
+        {
+            return self.close(id, ConnectionEnd::AttachLost);
+        }
         // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
         // watches have missed while a setWatches is deferred, or that a replay has yet to send.
         let is_behind = connection.awaits_watches() || connection.is_replaying();

@@ -50,18 +50,10 @@ impl Frontend {
             Published::SessionReady { connection, session, generation, timeout_ms } => {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
             }
-            Published::AttachRefused { connection, exists } => {
-                if self.connections.is_open(connection)
-                    && let Phase::Connecting(connecting) = &self.connections[connection.id].phase
-                {
-                    if exists {
-                        self.close(connection.id, ConnectionEnd::AttachLost);
-                    } else {
-                        let has_read_only = connecting.has_read_only;
-                        self.refuse_session(connection.id, has_read_only);
-                    }
-                }
+            Published::AttachAccepted { connection, session, generation } => {
+                self.attach_accepted(connection, (session, generation), zxid, state, now);
             }
+            Published::AttachRefused { connection, exists } => self.attach_refused(connection, exists),
             Published::BarrierPassed(ticket) => {
                 while let Some(token) = self.barriers.pop_passed(ticket) {
                     self.barrier_passed(token, state);

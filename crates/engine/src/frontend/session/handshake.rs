@@ -297,7 +297,39 @@ impl Frontend {
         self.close(id, ConnectionEnd::SessionRefused);
     }
 
-    /// Sends the ConnectResponse once the connection's session is created or attached.
+    pub(in crate::frontend) fn attach_refused(&mut self, token: ConnToken, exists: bool) {
+        if self.connections.is_open(token) {
+            match &self.connections[token.id].phase {
+                Phase::Connecting(connecting) if !exists => {
+                    self.refuse_session(token.id, connecting.has_read_only)
+                }
+                _ => self.close(token.id, ConnectionEnd::AttachLost),
+            }
+        }
+    }
+
+    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret, and a proxy's welcome, depend on the state after it.
+    pub(in crate::frontend) fn attach_accepted(
+        &mut self,
+        token: ConnToken,
+        owner: (SessionId, Generation),
+        zxid: Zxid,
+        state: &State,
+        now: MonoTime,
+    ) {
+        let Some(connection) = self.connections.by_token_mut(token).filter(|it| it.end.is_none()) else {
+            return;
+        };
+        if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none())
+            && !connection.is_proxied()
+        {
+            connection.is_attaching = true;
+            self.establish(token.id, owner, zxid, state, now);
+            self.make_runnable(token.id);
+        }
+    }
+
+    /// Starts to serve a connection whose session is created or attached.
     #[expect(clippy::too_many_arguments, reason = "one session's facts")]
     pub(in crate::frontend) fn session_ready(
         &mut self,
@@ -315,11 +347,41 @@ impl Frontend {
             self.heartbeats.detach(session, generation);
             return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
+        if std::mem::take(&mut self.connections[id].is_attaching) {
+            debug_assert_eq!(
+                self.connections[id].generation, generation,
+                "an attach increments the generation"
+            );
+        } else {
+            self.establish(id, (session, generation), zxid, state, now);
+        }
+        self.connections.bind_session(id);
+        // Requests that the client pipelined after its ConnectRequest can be served now.
+        let connection = &self.connections[id];
+        if !connection.decoder.buffer().is_empty()
+            || !connection.queue().is_empty()
+            || connection.flow.paused().is_some()
+            || connection.transport.is_some()
+        {
+            self.make_runnable(id);
+        }
+    }
+
+    /// Gives a connection its session, and sends the ConnectResponse.
+    fn establish(
+        &mut self,
+        id: ConnId,
+        (session, generation): (SessionId, Generation),
+        zxid: Zxid,
+        state: &State,
+        now: MonoTime,
+    ) {
         let connection = &mut self.connections[id];
         let Phase::Connecting(connecting) = std::mem::replace(&mut connection.phase, Phase::Established)
         else {
             unreachable!("a connection asks for a session once");
         };
+        let timeout_ms = connecting.timeout_ms;
         let recorder = &self.settings.recorder;
         recorder.connected(session, generation, connection.peer, timeout_ms, &connection.auth, now);
         if connecting.requested_ms > timeout_ms {
@@ -357,19 +419,11 @@ impl Frontend {
         .encode(connection.output.bytes());
         connection.output.skip_translation();
         self.welcome_proxy(id, start, state);
-        self.connections.bind_session(id);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);
         let opened =
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
-        // Requests that the client pipelined after its ConnectRequest can be served now.
-        if !self.connections[id].decoder.buffer().is_empty()
-            || self.connections[id].flow.paused().is_some()
-            || self.connections[id].transport.is_some()
-        {
-            self.make_runnable(id);
-        }
     }
 }
 

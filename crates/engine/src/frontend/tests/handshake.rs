@@ -179,3 +179,69 @@ fn a_server_that_takes_only_returning_clients_opens_no_session() {
     let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
     assert!(matches!(handshakes[..], [Handshake::Attach { .. }]));
 }
+
+/// Returns a connection whose attach to S is accepted for this generation.
+fn attaching(generation: Generation) -> (Frontend, Arc<Inbox>, ConnToken) {
+    let (mut frontend, inbox) = frontend();
+    let id = ask_session(&mut frontend, S, Zxid::ZERO);
+    let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
+    let [Handshake::Attach { connection, .. }] = handshakes[..] else { panic!("one attach") };
+    publish(
+        &mut frontend,
+        &inbox,
+        5,
+        Published::AttachAccepted { connection, session: S, generation },
+        START,
+    );
+    assert!(take_output(&mut frontend, id) > 0);
+    (frontend, inbox, connection)
+}
+
+#[test]
+fn an_accepted_attach_whose_generation_went_to_another_gets_no_ping_answered() {
+    let (mut frontend, _inbox, ConnToken { id, .. }) = attaching(Generation(1));
+    send(&mut frontend, id, &Request::Ping, START);
+    assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, Some(ConnectionEnd::AttachLost)));
+}
+
+#[test]
+fn a_long_set_watches_waits_for_an_accepted_attach() {
+    let (mut frontend, inbox, connection) = attaching(Generation(2));
+    let exist = (0..10_000).map(|number| format!("/missing-{number}").into()).collect();
+    let watches = ostler_wire::SetWatches { relative_zxid: Zxid::ZERO, data: vec![], exist, child: vec![] };
+    send(&mut frontend, connection.id, &Request::SetWatches(watches), START);
+    assert_eq!(frontend.watch_table().count(), 0);
+    let ready =
+        Published::SessionReady { connection, session: S, generation: Generation(2), timeout_ms: TIMEOUT_MS };
+    publish(&mut frontend, &inbox, 5, ready, START);
+    assert_eq!(frontend.watch_table().count(), 10_000);
+}
+
+#[test]
+fn an_accepted_attach_is_answered_at_once_and_its_requests_wait_for_the_apply() {
+    for is_applied in [true, false] {
+        let (session, generation, timeout_ms) = (S, Generation(2), TIMEOUT_MS);
+        let (mut frontend, inbox, connection @ ConnToken { id, .. }) = attaching(generation);
+        for request in [get("/", false), Request::Delete { path: "/a".into(), version: -1 }, Request::Ping] {
+            send(&mut frontend, id, &request, START);
+        }
+        assert_eq!((answers(&mut frontend, id), frontend.commands.count()), (vec![(0, Vec::new())], 0));
+        let outcome = if is_applied {
+            Published::SessionReady { connection, session, generation, timeout_ms }
+        } else {
+            Published::AttachRefused { connection, exists: false }
+        };
+        publish(&mut frontend, &inbox, 5, outcome, START);
+        let expected = if is_applied { (1, 1, None) } else { (0, 0, Some(ConnectionEnd::AttachLost)) };
+        assert_eq!(
+            (answers(&mut frontend, id).len(), frontend.commands.count(), frontend.end_of(id)),
+            expected
+        );
+        let later = START + Millis(1_000);
+        assert_eq!(
+            frontend.take_requests(later, later).unwrap().detached,
+            [],
+            "the generation may be another's"
+        );
+    }
+}

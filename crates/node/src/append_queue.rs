@@ -7,22 +7,26 @@ use ostler_engine::Persist;
 use ostler_storage::{AppendError, Batch, Entry, HardState, Log, LogStart};
 use ostler_types::NodeId;
 use ostler_types::threshold::scaled;
+use ostler_types::time::Millis;
 
-/// Maximum bytes of entries in one write. A single round may exceed it.
-const MAX_APPEND_BYTES: usize = 8 << 20;
+/// Bounds of the limit on the bytes of entries in one write. A single round may exceed the limit.
+const APPEND_BYTES: (usize, usize) = (8 << 20, 64 << 20);
+/// The limit is as much as the disk can write in this time, which is well below that of a stuck disk.
+const LONGEST_WRITE_MS: Millis = Millis(4_000);
+/// The limit is at most this many times the last write, whose duration may have been an exception.
+const MAX_GROWTH: u64 = 4;
 
 /// Queue of rounds that are not durable yet. All queued rounds share one write and one fsync.
 #[derive(Default)]
 pub struct AppendQueue {
-    /// Oldest first.
-    waiting: VecDeque<Persist>,
-    /// The rounds of the next write. They remain here while the disk is full.
-    next: Option<PendingWrite>,
-}
-
-struct PendingWrite {
-    batches: Vec<Batch>,
-    durable: DurableRounds,
+    /// The rounds, oldest first, and for each its number and the frames that wait for it.
+    batches: VecDeque<Batch>,
+    waiting: VecDeque<DurableRounds>,
+    /// Number of rounds in the next write, or 0 until they are selected. They remain while the disk is full.
+    selected: usize,
+    /// Bytes of entries in the last write that was selected.
+    bytes: usize,
+    limit: usize,
 }
 
 /// Proof that rounds are durable, with the frames that may now be sent.
@@ -34,35 +38,30 @@ pub struct DurableRounds {
 
 impl AppendQueue {
     /// Queues a round. Rounds must be pushed in order.
-    pub fn push(&mut self, round: Persist) {
-        self.waiting.push_back(round);
+    pub fn push(&mut self, mut round: Persist) {
+        self.waiting
+            .push_back(DurableRounds { number: round.number, frames: std::mem::take(&mut round.then_send) });
+        self.batches.push_back(to_batch(round));
     }
 
     /// Whether nothing is left to write.
     pub fn is_drained(&self) -> bool {
-        self.waiting.is_empty() && self.next.is_none()
+        self.batches.is_empty()
     }
 
     /// Selects the batches of the next write, unless already selected, and returns them. Later rounds wait for the
     /// following write.
     pub fn next_batches(&mut self) -> &[Batch] {
-        if self.next.is_none() && !self.waiting.is_empty() {
-            let mut next = PendingWrite {
-                batches: Vec::new(),
-                durable: DurableRounds { number: 0, frames: Vec::new() },
-            };
-            let mut bytes = 0;
-            while bytes < scaled(MAX_APPEND_BYTES)
-                && let Some(mut round) = self.waiting.pop_front()
+        if self.selected == 0 {
+            self.bytes = 0;
+            while self.bytes < scaled(APPEND_BYTES.0).max(self.limit)
+                && let Some(batch) = self.batches.get(self.selected)
             {
-                bytes += round.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
-                next.durable.number = round.number;
-                next.durable.frames.append(&mut round.then_send);
-                next.batches.push(to_batch(round));
+                self.bytes += batch.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+                self.selected += 1;
             }
-            self.next = Some(next);
         }
-        self.next.as_ref().map_or(&[], |next| &next.batches)
+        &self.batches.make_contiguous()[..self.selected]
     }
 
     /// Writes the batches selected by [`next_batches`](Self::next_batches), with at most one fsync. Returns `None` if the queue was
@@ -71,11 +70,32 @@ impl AppendQueue {
     /// # Errors
     /// See [`Log::append`]. After [`AppendError::Full`] nothing has changed, and the write can be retried.
     pub fn write(&mut self, log: &mut Log) -> Result<Option<DurableRounds>, AppendError> {
-        self.next_batches();
-        if let Some(next) = &self.next {
-            log.append(&next.batches)?;
+        if self.is_drained() {
+            return Ok(None);
         }
-        Ok(self.next.take().map(|next| next.durable))
+        // A part of a large write may fit, and let a snapshot free more space.
+        log.append(self.next_batches()).inspect_err(|_| {
+            if std::mem::take(&mut self.limit) > scaled(APPEND_BYTES.0) {
+                self.selected = 0;
+            }
+        })?;
+        Ok(self.pop_selected())
+    }
+
+    fn pop_selected(&mut self) -> Option<DurableRounds> {
+        let count = std::mem::take(&mut self.selected);
+        self.batches.drain(..count);
+        self.waiting.drain(..count).reduce(|mut all, mut next| {
+            all.frames.append(&mut next.frames);
+            DurableRounds { number: next.number, ..all }
+        })
+    }
+
+    /// Records the duration of the last write. If that is mostly the latency of the fsync, the writes of a backlog grow quickly.
+    pub fn synced(&mut self, took: Millis) {
+        let took = took.max(LONGEST_WRITE_MS / MAX_GROWTH);
+        let limit = self.bytes as u64 * LONGEST_WRITE_MS.get() / took.get();
+        self.limit = (limit as usize).min(scaled(APPEND_BYTES.1));
     }
 }
 
@@ -204,11 +224,60 @@ mod tests {
         assert_eq!(recovered.hard_state, Some(expected));
     }
 
+    /// Returns a queue with this many rounds of 1 MiB.
+    fn backlog(mib: u64) -> AppendQueue {
+        let (mut rounds, data) = (AppendQueue::default(), Bytes::from(vec![0; 1 << 20]));
+        for number in 1..=mib {
+            let mut round = round(number, 0);
+            round.entries[0].data = data.clone();
+            rounds.push(round);
+        }
+        rounds
+    }
+
+    /// Returns the durations of the writes of a backlog of 200 MiB, on a disk that has this latency and bandwidth.
+    fn drain(latency_ms: u64, mib_per_second: u64) -> Vec<u64> {
+        let (mut rounds, mut durations) = (backlog(200), Vec::new());
+        while let mib @ 1.. = rounds.next_batches().len() as u64 {
+            let took_ms = latency_ms + mib * 1_000 / mib_per_second;
+            drop(rounds.pop_selected());
+            rounds.synced(Millis(took_ms));
+            durations.push(took_ms);
+        }
+        durations
+    }
+
+    #[test]
+    fn a_backlog_takes_few_fsyncs_and_none_looks_like_a_stuck_disk() {
+        assert_eq!([500, 2_000].map(|latency_ms| drain(latency_ms, 1_000).len()), [5, 6]);
+        for latency_ms in [0, 500, 2_000, 3_000] {
+            for mib_per_second in [5, 20, 200] {
+                let durations = drain(latency_ms, mib_per_second);
+                assert!(
+                    durations.iter().all(|&ms| ms <= 5_000),
+                    "{latency_ms}, {mib_per_second}: {durations:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_large_write_that_finds_the_disk_full_is_repeated_in_parts() {
+        let disk = SimDisk::new(1);
+        let (mut log, mut rounds) = (log(&disk), backlog(40));
+        drop(rounds.write(&mut log).unwrap());
+        rounds.synced(Millis(100));
+        assert_eq!(rounds.next_batches().len(), 32);
+        disk.set_capacity(Some(disk.used() + (12 << 20)));
+        assert!(matches!(rounds.write(&mut log), Err(AppendError::Full(_))));
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap())[0], "core 16");
+    }
+
     #[test]
     fn rounds_deferred_to_the_next_write_are_not_reported() {
         let mut log = log(&SimDisk::new(1));
         let mut rounds = AppendQueue::default();
-        for (number, bytes) in [(1, MAX_APPEND_BYTES - 1), (2, 1), (3, 1)] {
+        for (number, bytes) in [(1, APPEND_BYTES.0 - 1), (2, 1), (3, 1)] {
             rounds.push(round(number, bytes));
         }
         assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);

@@ -457,6 +457,9 @@ impl World {
         let longest = if self.options.is_tight && self.promises.fairness.has_backlog() { 200 } else { 3_000 };
         let delay = if needs_sync { self.random.between(200, longest) + usual } else { 50 };
         let delay = delay + slow.extra_at(self.now);
+        if needs_sync {
+            process.rounds.synced(Millis(delay / 1_000));
+        }
         self.at_time((self.now + delay).max(stalled_until), Event::LogDone { server, incarnation });
     }
 

@@ -15,6 +15,7 @@ use ostler_node::AppendQueue;
 use ostler_peers::{Delivery, Peers};
 use ostler_storage::{AppendError, Log, Space, WriteFailure, WriteFailureKind};
 use ostler_types::NodeId;
+use ostler_types::time::Millis;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::combiner::CoreSender;
@@ -355,10 +356,11 @@ impl Writer {
         WriteOutcome::Done { is_bulk }
     }
 
-    fn record_latency(&self, took: Duration, has_synced: bool, shared: &SharedLog) {
+    fn record_latency(&mut self, took: Duration, has_synced: bool, shared: &SharedLog) {
         if has_synced {
             shared.took_us.store(took.as_micros() as u64, Ordering::Relaxed);
             self.stats.fsync.record(took);
+            self.rounds.synced(Millis(took.as_millis() as u64));
         }
         if took > self.fsync_warning {
             self.stats.slow_fsyncs.fetch_add(1, Ordering::Relaxed);

@@ -82,6 +82,7 @@ STORM = (
     Figure("duration, s", "storm_seconds", 2, judged=False),
     Figure("other sessions' reads, p99, ms", "reads_storm.p99", 1, 1e-3),
     Figure("other sessions' reads, max, ms", "reads_storm.max", 1, 1e-3),
+    Figure("other sessions' writes, p99, ms", "writes_storm.p99", 1, 1e-3),
     Figure("other sessions' heartbeats, p99, ms", "heartbeats_storm.p99", 1, 1e-3),
     Figure("other sessions' heartbeats, max, ms", "heartbeats_storm.max", 1, 1e-3),
     Figure("other sessions lost", "innocents_lost", judged=False),

@@ -179,7 +179,9 @@ impl Fleet {
             let socket = RawSocket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
             if address.ip() == IpAddr::V4(Ipv4Addr::LOCALHOST) {
                 let source = (index / SESSIONS_PER_SOURCE) as u32 + 1;
-                let source = Ipv4Addr::from(u32::from(Ipv4Addr::LOCALHOST) + (source << 8));
+                // Other generators, and the closed connections of earlier ones, use up the ports of their addresses.
+                let host = std::process::id() % 250;
+                let source = Ipv4Addr::from(u32::from(Ipv4Addr::LOCALHOST) + (source << 8) + host);
                 socket.bind(&SocketAddr::from((source, 0)).into())?;
             }
             socket.set_nonblocking(at_once)?;

@@ -30,7 +30,7 @@ pub(super) fn created_among(root: &str, parent: u32, session: u32, number: u32) 
     format!("{root}/d{parent:0ZNODE_DIGITS$}/x{session:0SESSION_DIGITS$}-{number:0CREATED_DIGITS$}")
 }
 
-/// A session's private parent znode.
+/// A session's private znode.
 pub(super) fn session(root: &str, session: u32) -> String {
     format!("{root}/s{session:0SESSION_DIGITS$}")
 }

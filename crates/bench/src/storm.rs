@@ -51,6 +51,13 @@ pub struct StormArgs {
     /// Requests per second of all probes together, half of them reads and half heartbeats
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..100_000))]
     pub probe_rate: u32,
+    /// Writes per second of all probes together, in addition to --probe-rate
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..100_000))]
+    pub probe_write_rate: u32,
+    /// Print "waiting" to standard error and wait for a line of standard input, before the event and again before the sessions
+    /// are closed. Several generators can then make one storm
+    #[arg(long)]
+    pub coordinated: bool,
     /// Duration of the baseline measurement before the event
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub calm: Duration,
@@ -99,6 +106,7 @@ pub(super) fn run(args: &StormArgs) -> Result<Outcome> {
 fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let pids = args.target.pids();
     descriptors::allow(args.sessions as usize + args.probes as usize)?;
+    Probes::prepare(args)?;
     let before = UsageSample::now(&pids)?;
     let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
     sessions::open(&mut fleet, args.sessions)?;
@@ -108,6 +116,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
 
     let probes = Probes::start(args)?;
     crowd.live(&mut fleet, args.calm, |_| false)?;
+    crowd.coordinate(&mut fleet, args)?;
     let opened = UsageSample::now(&pids)?;
     let since = ThreadUsageSample::now();
     probes.stage(Stage::Storm);
@@ -130,6 +139,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let after = UsageSample::now(&pids)?;
     let crowd_cpu = since.until_now();
     crowd.live(&mut fleet, COOL_DOWN, |_| false)?;
+    crowd.coordinate(&mut fleet, args)?;
     let probes = probes.stop()?;
     fleet.close()?;
 
@@ -163,6 +173,8 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
         reads_idle: latency(&probes.reads[0]),
         verdict: find_bottleneck(&probes.generator, None, None, reads.p50, reads.p99, Some(schedule)),
         reads_storm: reads,
+        writes_idle: latency(&probes.writes[0]),
+        writes_storm: latency(&probes.writes[1]),
         heartbeats_idle: latency(&probes.heartbeats[0]),
         heartbeats_storm: latency(&probes.heartbeats[1]),
         probe_late_us_max: probes.late.max() as f64 / 1e3,
@@ -296,6 +308,18 @@ impl StormSessions {
             fleet.keep_alive_with(self)?;
         }
         Ok(is_enough(self))
+    }
+
+    /// With `--coordinated`, keeps the sessions alive until standard input has a line or ends.
+    fn coordinate(&mut self, fleet: &mut Fleet, args: &StormArgs) -> Result<()> {
+        if args.coordinated {
+            eprintln!("waiting");
+            let reader = std::thread::spawn(|| std::io::stdin().read_line(&mut String::new()));
+            while !reader.is_finished() {
+                fleet.keep_alive_with(self)?;
+            }
+        }
+        Ok(())
     }
 
     fn deleted(&mut self, path: &str) {

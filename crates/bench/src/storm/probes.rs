@@ -1,4 +1,4 @@
-//! Probe sessions that measure latency on a dedicated thread.
+//! Probe sessions that measure latency on a dedicated thread. Each reads, watches and writes a znode of its own.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,19 +7,20 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use ostler_types::Xid;
+use ostler_types::{CreateMode, Xid, open_acl};
 use ostler_wire::{ReplyHeader, Request};
 
 use super::StormArgs;
-use super::timeline::Sample;
+use super::timeline::{Kind, Sample};
 use crate::fleet::{Fleet, Handler};
 use crate::process::ThreadUsageSample;
 use crate::report::new_histogram;
 use crate::verdict::Generator;
-use crate::{BenchError, Result, minimize_timer_slack};
+use crate::{BenchError, Result, minimize_timer_slack, paths, znodes};
 
 /// Nice value of the probes' thread.
 const PRIORITY: i32 = -10;
+const VALUE_BYTES: usize = 100;
 
 /// Phase of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +40,7 @@ pub(super) struct Probes {
 /// Probe results, in nanoseconds. Index 0 is the baseline, index 1 the storm and after.
 pub(super) struct ProbeResults {
     pub(super) reads: [Histogram<u64>; 2],
+    pub(super) writes: [Histogram<u64>; 2],
     pub(super) heartbeats: [Histogram<u64>; 2],
     pub(super) samples: Vec<Sample>,
     /// Send delay behind schedule since the storm began, caused by the generator itself.
@@ -48,10 +50,23 @@ pub(super) struct ProbeResults {
     /// Probes whose connection the server has closed.
     pub(super) lost: u64,
     stage: usize,
-    in_flight: Vec<VecDeque<(bool, Instant)>>,
+    /// For each probe, its reads and writes, and its heartbeats, whose replies may overtake those.
+    in_flight: Vec<[VecDeque<(Kind, Instant)>; 2]>,
 }
 
 impl Probes {
+    /// Creates the znodes of the probes.
+    pub(super) fn prepare(args: &StormArgs) -> Result<()> {
+        let (target, root) = (&args.target.target(), &args.target.root);
+        znodes::with_client(target, async |client| {
+            for probe in 0..args.probes {
+                client.create(&paths::session(root, probe), b"", &open_acl(), CreateMode::Persistent).await?;
+            }
+            Ok(())
+        })?;
+        znodes::catch_up(target, root)
+    }
+
     /// Opens the sessions and begins to measure.
     pub(super) fn start(args: &StormArgs) -> Result<Probes> {
         let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
@@ -83,20 +98,21 @@ impl ProbeResults {
         let count = args.probes as usize;
         let mut probed = ProbeResults {
             reads: [(); 2].map(|()| new_histogram()),
+            writes: [(); 2].map(|()| new_histogram()),
             heartbeats: [(); 2].map(|()| new_histogram()),
             samples: Vec::new(),
             late: new_histogram(),
             generator: Generator::default(),
             lost: 0,
             stage: 0,
-            in_flight: vec![VecDeque::new(); count],
+            in_flight: vec![Default::default(); count],
         };
-        let (mut read, mut heartbeat) = (Vec::new(), Vec::new());
-        Request::GetData { path: args.target.root.as_str().into(), watch: false }.encode(Xid(1), &mut read);
-        Request::Ping.encode(Xid::PING, &mut heartbeat);
-        let interval = Duration::from_secs(1) / args.probe_rate;
-        let mut due = Instant::now();
-        let mut number = 0;
+        let started = Instant::now();
+        // The time of a request, from its number among the reads and heartbeats, or among the writes.
+        let due = |number: u32, rate: u32| {
+            Duration::from_secs(number.into()).checked_div(rate).map(|it| started + it)
+        };
+        let (mut others, mut writes) = (0, 0);
         let mut since = ThreadUsageSample::now();
         loop {
             match stage.load(Ordering::Acquire) {
@@ -109,39 +125,59 @@ impl ProbeResults {
                 }
             }
             let now = Instant::now();
-            while due <= now {
-                // Open loop: send on schedule regardless of outstanding replies.
-                let (index, is_read) = (number % count, (number / count).is_multiple_of(2));
-                if fleet.connected(index..index + 1) == 1 {
-                    let sent = Instant::now();
-                    if probed.stage == Stage::Storm as usize {
-                        probed.late.saturating_record((sent - due).as_nanos() as u64);
-                    }
-                    probed.in_flight[index].push_back((is_read, sent));
-                    fleet
-                        .send(index, |out| out.extend_from_slice(if is_read { &read } else { &heartbeat }))?;
-                }
-                number += 1;
-                due += interval;
+            // Open loop: send on schedule regardless of outstanding replies.
+            while let Some(due) = due(others, args.probe_rate).filter(|&due| due <= now) {
+                let kind =
+                    if (others / args.probes).is_multiple_of(2) { Kind::Read } else { Kind::Heartbeat };
+                probed.send(&mut fleet, &args.target.root, others % args.probes, kind, due)?;
+                others += 1;
             }
-            fleet.poll_until(due, &mut probed)?;
+            while let Some(due) = due(writes, args.probe_write_rate).filter(|&due| due <= now) {
+                probed.send(&mut fleet, &args.target.root, writes % args.probes, Kind::Write, due)?;
+                writes += 1;
+            }
+            let next = [due(others, args.probe_rate), due(writes, args.probe_write_rate)]
+                .into_iter()
+                .flatten()
+                .min();
+            fleet.poll_until(next.unwrap_or(now), &mut probed)?;
         }
         probed.generator = since.until_now();
         // Record outstanding requests with their elapsed time as a lower bound.
-        for index in 0..count {
-            while let Some((is_read, sent)) = probed.in_flight[index].pop_front() {
-                probed.record(is_read, sent);
-            }
+        for (kind, sent) in std::mem::take(&mut probed.in_flight).into_iter().flatten().flatten() {
+            probed.record(kind, sent);
         }
         fleet.close()?;
         Ok(probed)
     }
 
-    fn record(&mut self, is_read: bool, sent: Instant) {
-        let histograms = if is_read { &mut self.reads } else { &mut self.heartbeats };
+    fn send(&mut self, fleet: &mut Fleet, root: &str, probe: u32, kind: Kind, due: Instant) -> Result<()> {
+        let (index, path) = (probe as usize, paths::session(root, probe).into());
+        if fleet.connected(index..index + 1) == 0 {
+            return Ok(());
+        }
+        let (request, xid) = match kind {
+            Kind::Read => (Request::GetData { path, watch: true }, Xid(1)),
+            Kind::Write => (Request::SetData { path, data: Some(&[0; VALUE_BYTES]), version: -1 }, Xid(1)),
+            Kind::Heartbeat => (Request::Ping, Xid::PING),
+        };
+        let sent = Instant::now();
+        if self.stage == Stage::Storm as usize {
+            self.late.saturating_record((sent - due).as_nanos() as u64);
+        }
+        self.in_flight[index][usize::from(xid == Xid::PING)].push_back((kind, sent));
+        fleet.send(index, |out| request.encode(xid, out))
+    }
+
+    fn record(&mut self, kind: Kind, sent: Instant) {
+        let histograms = match kind {
+            Kind::Read => &mut self.reads,
+            Kind::Write => &mut self.writes,
+            Kind::Heartbeat => &mut self.heartbeats,
+        };
         let latency = sent.elapsed();
         histograms[self.stage].saturating_record(latency.as_nanos() as u64);
-        self.samples.push(Sample { sent, latency_us: latency.as_secs_f32() * 1e6, is_read });
+        self.samples.push(Sample { sent, latency_us: latency.as_secs_f32() * 1e6, kind });
     }
 }
 
@@ -149,17 +185,19 @@ impl Handler for ProbeResults {
     fn on_batch(&mut self, _index: usize) {}
 
     fn on_reply(&mut self, index: usize, payload: &[u8], _out: &mut Vec<u8>) -> Result<()> {
-        let is_reply = ReplyHeader::decode(payload).is_ok_and(|(header, _)| header.err == 0);
-        let Some((is_read, sent)) = self.in_flight[index].pop_front().filter(|_| is_reply) else {
-            return Err(BenchError::Protocol { index });
-        };
-        self.record(is_read, sent);
+        let header = ReplyHeader::decode(payload).ok().map(|(header, _)| header).filter(|it| it.err == 0);
+        let xid = header.ok_or(BenchError::Protocol { index })?.xid;
+        if xid != Xid::NOTIFICATION {
+            let request = self.in_flight[index][usize::from(xid == Xid::PING)].pop_front();
+            let (kind, sent) = request.ok_or(BenchError::Protocol { index })?;
+            self.record(kind, sent);
+        }
         Ok(())
     }
 
     fn on_closed(&mut self, index: usize) -> Result<()> {
         self.lost += 1;
-        self.in_flight[index].clear();
+        self.in_flight[index] = Default::default();
         Ok(())
     }
 }

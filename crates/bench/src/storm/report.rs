@@ -37,6 +37,8 @@ pub(super) struct StormMeasurement {
     /// Probe latencies in microseconds, before and during the storm.
     pub(super) reads_idle: Latency,
     pub(super) reads_storm: Latency,
+    pub(super) writes_idle: Latency,
+    pub(super) writes_storm: Latency,
     pub(super) heartbeats_idle: Latency,
     pub(super) heartbeats_storm: Latency,
     /// Maximum send delay of a probe, caused by the generator.
@@ -80,6 +82,8 @@ impl Report for StormMeasurement {
         )?;
         write_latency(out, "reads idle", &self.reads_idle)?;
         write_latency(out, "     storm", &self.reads_storm)?;
+        write_latency(out, "sets  idle", &self.writes_idle)?;
+        write_latency(out, "     storm", &self.writes_storm)?;
         write_latency(out, "pings idle", &self.heartbeats_idle)?;
         write_latency(out, "     storm", &self.heartbeats_storm)?;
         writeln!(

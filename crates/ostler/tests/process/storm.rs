@@ -18,7 +18,9 @@ fn storm(servers: &str, event: &str) -> Value {
         assert_eq!(report[figure], 0, "{figure}: {report:#}");
     }
     assert!(report["storm_seconds"].is_number(), "{report:#}");
-    for probed in ["reads_idle", "reads_storm", "heartbeats_idle", "heartbeats_storm"] {
+    for probed in
+        ["reads_idle", "reads_storm", "writes_idle", "writes_storm", "heartbeats_idle", "heartbeats_storm"]
+    {
         assert!(report[probed]["p50"].as_f64().unwrap() > 0.0, "{probed}: {report:#}");
     }
     report

@@ -883,9 +883,10 @@ impl Core {
 
     /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
     fn detect_stall(&mut self, now: MonoTime) {
-        // No client can reconnect during a suspended command, so for expiry it is one stall.
-        if let Some(leader) = self.leader.as_mut().filter(|_| !self.replica.has_suspended_command()) {
-            leader.expiry.observe(now);
+        match &mut self.leader {
+            Some(leader) if self.replica.has_suspended_command() => leader.expiry.observe_suspended(now),
+            Some(leader) => leader.expiry.observe(now),
+            None => {}
         }
         if let Some(stall) = self.stalls.observe(STALL_MS, now) {
             self.clock.stalled(stall);

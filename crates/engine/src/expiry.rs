@@ -187,6 +187,8 @@ pub(crate) struct Expiry {
     stalls: StallDetector,
     /// Total time of the stalls.
     stalled: Millis,
+    /// Whether the newest stall lasts until the next iteration.
+    is_stall_ongoing: bool,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
@@ -214,6 +216,7 @@ impl Expiry {
             clocks: BTreeMap::new(),
             stalls: StallDetector::new(now),
             stalled: Millis::ZERO,
+            is_stall_ongoing: false,
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
@@ -377,17 +380,38 @@ impl Expiry {
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: MonoTime) {
-        // Without sessions, the loop may sleep until its next confirmation round.
-        let tolerance = if self.sessions.is_empty() { 2 * STALL_MS } else { STALL_MS };
-        let Some(gap) = self.stalls.observe(tolerance, now).map(Stall::length) else { return };
+        let length = self.record_stall(now).map(Stall::length);
+        self.is_stall_ongoing = false;
+        self.long_stall = length.filter(|&length| length > LONG_STALL_MS).or(self.long_stall);
+    }
+
+    /// Records an iteration during a suspended command. No client can reconnect until its end, so all of it is one stall. It
+    /// is counted as it proceeds, so that a session that is heard meanwhile gets credit only for the rest.
+    pub(crate) fn observe_suspended(&mut self, now: MonoTime) {
+        if self.is_stall_ongoing || self.stalls.pending(self.stall_tolerance(), now).is_some() {
+            self.record_stall(now);
+            self.is_stall_ongoing = true;
+        }
+    }
+
+    fn record_stall(&mut self, now: MonoTime) -> Option<Stall> {
+        let gap = now.since(self.stalls.due());
+        let stall = if self.is_stall_ongoing {
+            self.stalls.prolong(now)?
+        } else {
+            self.stalls.observe(self.stall_tolerance(), now)?
+        };
         self.stalled += gap;
         // Reports that arrived during the stall are still unread.
         for reports in self.reports.values_mut() {
             reports.last += gap;
         }
-        if gap > LONG_STALL_MS {
-            self.long_stall = Some(gap);
-        }
+        Some(stall)
+    }
+
+    fn stall_tolerance(&self) -> Millis {
+        // Without sessions, the loop may sleep until its next confirmation round.
+        if self.sessions.is_empty() { 2 * STALL_MS } else { STALL_MS }
     }
 
     /// Returns the time by which the loop must run, so that a stall can be told from a sleep.

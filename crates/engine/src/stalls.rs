@@ -59,6 +59,14 @@ impl StallDetector {
         stall.inspect(|&stall| self.record(stall))
     }
 
+    /// Records an iteration that belongs to the newest stall, and returns that stall.
+    pub(crate) fn prolong(&mut self, now: MonoTime) -> Option<Stall> {
+        self.due = now;
+        let newest = self.recent.back_mut()?;
+        newest.ended = now;
+        Some(*newest)
+    }
+
     /// Adds a stall that is newer than all recorded ones.
     pub(crate) fn record(&mut self, stall: Stall) {
         if self.recent.len() == STALLS_KEPT {

@@ -308,6 +308,24 @@ fn activity_during_a_stall_is_credited_with_the_rest_of_it() {
 }
 
 #[test]
+fn a_suspended_command_is_one_stall_and_activity_during_it_is_credited_with_the_rest() {
+    let mut expiry = expiry(ME);
+    assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(10_100), Some(ME)), None);
+    for now in (10_120..30_000).step_by(20).map(MonoTime) {
+        expiry.observe_suspended(now);
+        expiry.reported(ME, now, now);
+        expiry.touch(S, now.min(MonoTime(25_000)));
+        assert_eq!(expiry.take_long_stall(), None);
+    }
+    expiry.observe(MonoTime(30_000));
+    assert_eq!(
+        (expiry.take_long_stall(), expiry.stalled_ms_of(S)),
+        (Some(Millis(19_900)), Some(Millis(5_000)))
+    );
+    assert_eq!(run(&mut expiry, MonoTime(30_000), MonoTime(90_000), Some(ME)), Some(MonoTime(31_000)));
+}
+
+#[test]
 fn after_a_long_stall_a_client_has_its_timeout_to_reconnect() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(10_100), Some(ME)), None);

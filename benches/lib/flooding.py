@@ -26,6 +26,7 @@ SOURCE = Path(__file__).resolve().parent.parent / "fairness.d" / "replay.c"
 # For a reply during set-up, and for a generator's sessions.
 LIMIT_S = 60
 NUMBERS = itertools.count()
+PING_XID = -2
 THROTTLED = floods.encode(-127)
 
 
@@ -50,7 +51,9 @@ def call(port: int, requests: Iterable[floods.Request]) -> list[float]:
             frame = floods.frames([request]) if request else handshake
             begun = time.perf_counter()
             connection.sendall(frame)
-            reply = replies.read(int.from_bytes(replies.read(4), "big"))
+            # A long command causes unsolicited ping replies.
+            while (reply := replies.read(int.from_bytes(replies.read(4), "big"))).startswith(floods.encode(PING_XID)):
+                pass
             times.append((time.perf_counter() - begun) * 1000)
             if not reply:
                 raise toolchain.SetupError("the server closed the connection during set-up")

@@ -228,6 +228,7 @@ pub struct Frontend {
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
     lease_checks: session::leases::LeaseChecks,
+    ping_checks: dispatch::unsolicited_pings::PingChecks,
 
     long_replies: read::long_reply::LongReplies,
 
@@ -280,6 +281,7 @@ impl Frontend {
             disconnects: Vec::new(),
             installs: 0,
             lease_checks: session::leases::LeaseChecks::default(),
+            ping_checks: dispatch::unsolicited_pings::PingChecks::default(),
             long_replies: read::long_reply::LongReplies::default(),
             published: Zxid::ZERO,
             keeper: KeeperSupport::default(),
@@ -324,6 +326,7 @@ impl Frontend {
     /// Enforces timeouts and advances incremental work, such as long replies.
     pub fn tick(&mut self, now: MonoTime) {
         self.enforce_lease(now);
+        self.send_unsolicited_pings(now);
         self.expire_read_only(now);
         self.serve_turns(now);
         self.wake_due(now);

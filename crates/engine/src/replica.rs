@@ -747,6 +747,10 @@ impl Replica {
         self.suspended.is_some()
     }
 
+    fn share_suspension(&self) {
+        self.inboxes.iter().for_each(|inbox| inbox.set_has_suspended_command(self.has_suspended_command()));
+    }
+
     /// Applies one command and dispatches its outcome. Returns `false` if it is suspended.
     fn apply_one(
         &mut self,
@@ -773,12 +777,14 @@ impl Replica {
             }
             let (changes, is_audited) = (std::mem::take(&mut self.changes), guard.is_audited);
             self.suspended = Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes }));
+            self.share_suspension();
             return Ok(false);
         };
         guard.pack(&mut self.changes);
         let packed = guard.take_packed();
         self.audit(audited, &outcome, packed.as_ref());
         if guard.take_has_paused() {
+            self.share_suspension();
             self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
         }
         let state = &*guard.state;
@@ -1120,6 +1126,7 @@ impl Replica {
         self.silence.install(&state);
         self.auth_cache = AuthCache::default();
         let was_suspended = self.suspended.take().is_some();
+        self.share_suspension();
         for items in &mut self.published {
             items.push(Published::StateReplaced);
             items.extend(was_suspended.then_some(Published::CommandCompleted));

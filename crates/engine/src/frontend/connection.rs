@@ -308,6 +308,7 @@ pub(super) struct Connection {
     pub(super) generation: Generation,
     /// Set while the client has its ConnectResponse, but the attach is not applied. Only pings and authentication are served then.
     pub(super) is_attaching: bool,
+    pub(super) is_ostler_client: bool,
     pub(super) sequence: Sequence,
     pub(super) timeout_ms: u32,
     pub(super) auth: Arc<[AuthId]>,
@@ -359,6 +360,7 @@ impl Connection {
             session: SessionId::NONE,
             generation: Generation(0),
             is_attaching: false,
+            is_ostler_client: false,
             sequence: Sequence(0),
             timeout_ms: 0,
             encoded_auth: EncodedAuth::new(&auth),
@@ -393,6 +395,14 @@ impl Connection {
     /// Whether the connection has a replicated session.
     pub(super) fn has_replicated_session(&self) -> bool {
         self.session != SessionId::NONE && !self.is_read_only
+    }
+
+    /// Whether the client waits for replies that are not in the output yet, or whose requests have not been read.
+    pub(super) fn awaits_replies(&self) -> bool {
+        matches!(self.phase, Phase::Established)
+            && self.end.is_none()
+            && self.output.len() == 0
+            && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
     }
 
     /// Whether the client has sent [`MAX_PRE_SESSION_BYTES`] or more before its session is established.

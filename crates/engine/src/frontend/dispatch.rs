@@ -5,4 +5,5 @@
 mod input;
 mod ordering;
 mod publication;
+pub(super) mod unsolicited_pings;
 pub(super) mod watched_changes;

@@ -38,6 +38,7 @@ impl Frontend {
             disconnects,
             installs: _,
             lease_checks: _,
+            ping_checks: _,
             long_replies,
             published: _,
             keeper: _,

@@ -252,6 +252,34 @@ fn an_extended_lease_answers_pings_and_takes_writes_while_reads_wait_for_a_barri
 }
 
 #[test]
+fn a_client_that_waits_for_a_long_command_without_pinging_gets_a_ping_reply_in_each_half_timeout() {
+    let (mut frontend, inbox, ids @ [waiting, _idle, strict]) = with_sessions();
+    frontend.record_latencies(|| START);
+    frontend.connections[strict].is_ostler_client = true;
+    for id in [waiting, strict] {
+        send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START);
+    }
+    for (later, is_suspended, has_lease, expected) in [
+        (2_900, true, true, 0),
+        (3_000, true, true, 1),
+        (5_900, true, true, 0),
+        (6_000, false, true, 0),
+        (8_000, true, false, 0),
+        (8_100, true, true, 1),
+    ] {
+        let now = START + Millis(later);
+        inbox.set_has_suspended_command(is_suspended);
+        if has_lease {
+            frontend.settings.lease.renew(now);
+        }
+        frontend.tick(now);
+        frontend.record_latencies(|| now);
+        assert_eq!(ids.map(|id| answers(&mut frontend, id).len()), [expected, 0, 0], "{later}");
+        assert_eq!(frontend.connections[waiting].activity.last_heard() == now, expected == 1, "{later}");
+    }
+}
+
+#[test]
 fn a_request_after_lease_expiry_still_counts_as_a_heartbeat() {
     let (mut frontend, _inbox, id) = with_session();
     let now = START + LEASE_END_MS;

@@ -284,14 +284,23 @@ impl Frontend {
         self.answered(id, request.operation.nearest(), xid, zxid, received, now);
     }
 
-    fn answer_ping(&mut self, id: ConnId, state: &State, now: MonoTime) {
-        let connection = &mut self.connections[id];
+    /// Closes a connection whose accepted attach can no longer succeed, and returns whether it did. The inbox must be drained.
+    pub(super) fn close_if_attach_lost(&mut self, id: ConnId, state: &State) -> bool {
+        let connection = &self.connections[id];
         // A new leader may lack the attach. Its refusal then takes another commit.
-        if connection.is_attaching
-            && state.session(connection.session).is_none_or(|row| row.generation >= connection.generation)
-        {
-            return self.close(id, ConnectionEnd::AttachLost);
+        let is_lost = connection.is_attaching
+            && state.session(connection.session).is_none_or(|row| row.generation >= connection.generation);
+        if is_lost {
+            self.close(id, ConnectionEnd::AttachLost);
         }
+        is_lost
+    }
+
+    fn answer_ping(&mut self, id: ConnId, state: &State, now: MonoTime) {
+        if self.close_if_attach_lost(id, state) {
+            return;
+        }
+        let connection = &mut self.connections[id];
         // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
         // watches have missed while a setWatches is deferred, or that a replay has yet to send.
         let is_behind = connection.awaits_watches() || connection.is_replaying();

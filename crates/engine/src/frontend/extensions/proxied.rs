@@ -165,15 +165,6 @@ impl Connection {
         self.notify_proxy(&Notice::Unwatched { modes: kind.into(), path: path.into() });
     }
 
-    /// Whether a proxy waits for replies that are not in the output yet, or whose requests have not been read.
-    fn needs_keepalive(&self) -> bool {
-        self.is_proxied()
-            && matches!(self.phase, Phase::Established)
-            && self.end.is_none()
-            && self.output.len() == 0
-            && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
-    }
-
     /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
     pub(in crate::frontend) fn end_unless_polling(&self, end: ConnectionEnd) -> ConnectionEnd {
         use ConnectionEnd::{NoSession, PeerClosed, SocketError, StatusAnswered};
@@ -291,7 +282,10 @@ impl Frontend {
             return;
         }
         self.proxies.keepalives_due = now + KEEPALIVE_INTERVAL;
-        let waiting = self.connections.iter().filter(|connection| connection.needs_keepalive());
+        let waiting = self
+            .connections
+            .iter()
+            .filter(|connection| connection.is_proxied() && connection.awaits_replies());
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
             self.flush(id);
         }

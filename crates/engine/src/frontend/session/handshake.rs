@@ -130,8 +130,9 @@ impl Frontend {
         self.count_received(id);
         self.stats.connect_requests.add(1);
         let connection = &mut self.connections[id];
+        connection.is_ostler_client = is_ostler_client(&request);
         connection.refusals.wants_exact_errors =
-            self.settings.admission.sends_exact_errors() || is_ostler_client(&request);
+            self.settings.admission.sends_exact_errors() || connection.is_ostler_client;
         let token = connection.token;
         if !self.settings.admission.connect_allowed(attach, now) {
             return self.close(id, ConnectionEnd::Throttled);
@@ -324,6 +325,7 @@ impl Frontend {
             && !connection.is_proxied()
         {
             connection.is_attaching = true;
+            self.ping_checks.has_attaching = true;
             self.establish(token.id, owner, zxid, state, now);
             self.make_runnable(token.id);
         }

@@ -205,6 +205,18 @@ fn an_accepted_attach_whose_generation_went_to_another_gets_no_ping_answered() {
 }
 
 #[test]
+fn a_client_that_waits_for_its_attach_without_pinging_gets_a_ping_reply_unless_the_attach_is_lost() {
+    for (generation, expected) in [(2, (1, None)), (1, (0, Some(ConnectionEnd::AttachLost)))] {
+        let (mut frontend, _inbox, ConnToken { id, .. }) = attaching(Generation(generation));
+        send(&mut frontend, id, &get("/", false), START);
+        let now = START + Millis::from(TIMEOUT_MS) / 2;
+        frontend.settings.lease.renew(now);
+        frontend.tick(now);
+        assert_eq!((answers(&mut frontend, id).len(), frontend.end_of(id)), expected);
+    }
+}
+
+#[test]
 fn a_long_set_watches_waits_for_an_accepted_attach() {
     let (mut frontend, inbox, connection) = attaching(Generation(2));
     let exist = (0..10_000).map(|number| format!("/missing-{number}").into()).collect();

@@ -43,8 +43,8 @@ pub struct ConnectOptions {
     pub last_zxid_seen: Option<Zxid>,
     /// Whether a server in read-only mode is acceptable. `None` leaves the flag out, as clients before 3.4 do.
     pub read_only: Option<bool>,
-    /// Whether to send a heartbeat after a third of the session timeout without sending, and to close the connection
-    /// after two thirds of it without receiving.
+    /// Whether to send a heartbeat after a third of the session timeout without sending or without receiving, and to close
+    /// the connection after two thirds of it without receiving.
     pub keep_alive: bool,
     /// The xid of the first request.
     pub first_xid: i32,

@@ -140,7 +140,7 @@ impl Connection {
 
     /// When to send the next heartbeat; `None` while one is unanswered.
     fn ping_at(&self, timeout: Duration) -> Option<Instant> {
-        self.unanswered_ping.is_none().then_some(self.last_sent + timeout / 3)
+        self.unanswered_ping.is_none().then_some(self.last_sent.min(self.last_received) + timeout / 3)
     }
 
     /// Returns the read deadline. A heartbeat gets time for its reply even if this process was stalled.

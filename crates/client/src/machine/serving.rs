@@ -116,7 +116,7 @@ impl<T> Serving<T> {
 
     /// When to send the next heartbeat; `None` while one is unanswered.
     fn ping_at(&self, timeout: Duration) -> Option<Duration> {
-        self.unanswered_ping.is_none().then_some(self.last_sent + timeout / 3)
+        self.unanswered_ping.is_none().then_some(self.last_sent.min(self.last_received) + timeout / 3)
     }
 
     /// Deadline after which the connection is considered dead. A heartbeat always gets time for its reply, even if this

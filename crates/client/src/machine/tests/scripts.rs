@@ -217,6 +217,22 @@ fn heartbeats_at_a_third_and_silence_at_two_thirds() {
 }
 
 #[test]
+fn a_busy_client_sends_a_heartbeat_if_its_requests_get_no_reply() {
+    let mut script = Script::new(|_| {});
+    script.connect();
+    for number in 0..4 {
+        script.submit(write(number));
+        script.sent();
+        script.0.advance(TIMEOUT / 6);
+        script.submit(write(10 + number));
+        script.sent();
+        script.0.advance(TIMEOUT / 6);
+        assert_eq!((script.ops(), script.state()), (vec![OpCode::Ping], State::Connected));
+        script.reply(-2, 0, None, |_| {});
+    }
+}
+
+#[test]
 fn requests_when_their_connection_ends() {
     let mut script = Script::new(|_| {});
     script.connect();

@@ -206,8 +206,8 @@ impl Relay {
         can_close
     }
 
-    /// If `is_final`, nothing will be repeated, so no request waits for a reply.
-    fn send_queued(&mut self, is_final: bool, now: MonoTime) {
+    /// If `is_final`, no request waits for a reply, although it may then be impossible to repeat.
+    fn send_queued(&mut self, mut is_final: bool, now: MonoTime) {
         let (Phase::Serving, Some(welcome), 0) =
             (&self.link.phase, self.link.welcome, self.link.request_left)
         else {
@@ -244,6 +244,8 @@ impl Relay {
             self.requests.written_in = welcome.generation;
             let xid = self.requests.next_xid(self.traits.queries_outcomes);
             append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
+            // Each request renews the session, so those of a frozen client must not follow one round trip at a time (P3).
+            is_final |= !self.has_unread_input && now.since(self.client_heard) >= self.session_timeout() / 2;
         }
         // Pings do not wait for requests that are held back.
         self.requests.send_pings(self.link.output.tail());

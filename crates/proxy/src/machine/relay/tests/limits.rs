@@ -66,6 +66,17 @@ fn the_requests_of_a_client_that_has_since_been_silent_do_not_renew_its_session(
     assert_eq!(wait_for_release(&mut relay), None);
 }
 
+#[test]
+fn the_held_requests_of_a_frozen_client_are_released_together() {
+    for (later, released) in [(2_900, 2), (3_000, 4)] {
+        let mut relay = established(NOW);
+        send(&mut relay, &[Request::WhoAmI, delete(), Request::WhoAmI, delete(), delete()]);
+        let (xids, _) = forwarded(&mut relay);
+        relay.server_sent(&replies(&xids), NOW + Millis(later));
+        assert_eq!((xids.len(), forwarded(&mut relay).0.len()), (1, released), "{later}");
+    }
+}
+
 /// Returns a relay with one unanswered read, and a reply of 100 kB with its progress notice.
 fn reading() -> (Relay, Vec<u8>) {
     let mut relay = established(NOW);

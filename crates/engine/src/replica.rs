@@ -9,6 +9,7 @@ mod leak_check;
 pub(crate) mod restore_subtree;
 mod resumes;
 mod snapshot_interval;
+mod suspended;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,6 +42,7 @@ use crate::{Evidence, Finding};
 use audited::Audited;
 pub(crate) use snapshot_interval::LogAmount;
 use snapshot_interval::SnapshotInterval;
+use suspended::SuspendedCommand;
 
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
@@ -226,14 +228,6 @@ pub struct Replayed {
     pub(crate) ended: Vec<(SessionId, Ended)>,
     /// The nodes that the entries have removed.
     pub(crate) removed: Vec<NodeId>,
-}
-
-/// The progress and the unpublished effects of a [suspended](incremental_apply::apply_some) command.
-struct SuspendedCommand {
-    suspension: Suspension,
-    audited: Audited,
-    is_audited: bool,
-    changes: Vec<Change>,
 }
 
 /// Applies the log to the shared state and publishes the results. See the module documentation.
@@ -740,15 +734,6 @@ impl Replica {
     /// When [`free_old_versions`](Self::free_old_versions) must be called although nothing else happens.
     pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
         self.has_versions_backlog.then_some(self.free_versions_at)
-    }
-
-    /// Whether a command is partially applied between two calls of [`apply`](Self::apply).
-    pub(crate) fn has_suspended_command(&self) -> bool {
-        self.suspended.is_some()
-    }
-
-    fn share_suspension(&self) {
-        self.inboxes.iter().for_each(|inbox| inbox.set_has_suspended_command(self.has_suspended_command()));
     }
 
     /// Applies one command and dispatches its outcome. Returns `false` if it is suspended.

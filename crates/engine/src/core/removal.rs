@@ -3,14 +3,18 @@
 
 use ostler_types::LogIndex;
 
+use super::install::Install;
 use super::{Core, CoreEffect, CoreNotice};
 
 impl Core {
     /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
-    /// ignored unless `index` is beyond the local applied index, because this server may have been added since.
+    /// ignored unless `index` is beyond the local membership, because this server may have been added since.
     pub fn handle_not_member(&mut self, index: LogIndex) {
+        // The membership of a snapshot takes effect before its installation completes.
+        let known =
+            if let Some(Install::Restored { index, .. }) = self.install { index } else { self.applied };
         // A removed server keeps sending reports, and receives this notice each time.
-        if index > self.applied && self.is_node() && !self.status.removed {
+        if index > known && self.is_node() && !self.status.removed {
             self.leave_ensemble();
         }
     }

@@ -810,6 +810,18 @@ fn a_snapshot_that_could_not_be_fetched_is_fetched_when_it_is_offered_again() {
 }
 
 #[test]
+fn a_notice_of_removal_counts_only_if_it_is_newer_than_the_snapshot_that_is_being_installed() {
+    for (notice, is_removed) in [(499, false), (501, true)] {
+        let mut world = World::led_by_first(2);
+        let term = world.core(1).replicator.term();
+        offer(&mut world, 500);
+        world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
+        world.core(2).handle_not_member(LogIndex(notice));
+        assert_eq!(world.core(2).status.removed, is_removed, "{notice}");
+    }
+}
+
+#[test]
 fn an_offer_during_an_installation_is_refused() {
     let mut world = World::led_by_first(2);
     let term = world.core(1).replicator.term();

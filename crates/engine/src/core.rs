@@ -985,10 +985,9 @@ impl Core {
     fn propose(&mut self, now: MonoTime, wall_ms: i64) {
         self.group_commit.set_time(now.get() * 1_000);
         let is_due = self.group_commit.is_due(self.rounds.in_flight(), &self.batch);
-        let is_due =
-            !self.batch.is_empty() && (is_due || self.commit_timer.must_propose) && self.may_propose();
-        self.commit_timer.must_propose = false;
-        if !is_due {
+        let may_propose = !self.batch.is_empty() && self.may_propose();
+        let is_forced = std::mem::take(&mut self.commit_timer.must_propose);
+        if !may_propose || !(is_due || is_forced) {
             return;
         }
         let stamp = self.log_time(now, wall_ms);

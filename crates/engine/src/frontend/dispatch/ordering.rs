@@ -31,16 +31,18 @@ impl Connection {
     /// Whether a request of this kind must wait if it arrives now (rules 1 to 3).
     #[inline]
     pub(in crate::frontend) fn must_defer(&self, kind: Kind) -> bool {
-        self.queue().blocked_len() > 0
-            || self.must_wait_for_writes(kind)
-            || self.refusals.is_delayed()
-            || self.is_attaching
+        self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.holds_requests()
+    }
+
+    /// Whether no request in order may be served now, whatever the queue holds.
+    #[inline]
+    pub(in crate::frontend) fn holds_requests(&self) -> bool {
+        self.refusals.is_delayed() || self.is_attaching
     }
 
     /// Whether the first blocked request must keep waiting.
     fn must_keep_waiting(&self, Entry { request, wait }: &Entry) -> bool {
-        self.refusals.is_delayed()
-            || self.is_attaching
+        self.holds_requests()
             || match wait {
                 Wait::Order => self.must_wait_for_writes(request.kind()),
                 Wait::EarlierReplies => self.queue().has_writes(),

@@ -15,13 +15,13 @@ pub(in crate::frontend) struct WatchedChanges(PackedChanges);
 impl WatchedChanges {
     pub(super) fn select(&mut self, changes: Arc<PackedChanges>, watches: &WatchTable) {
         // The last watched parent, and whether it has a watch that is triggered more than once.
-        let mut parent = None;
+        let mut parent: Option<(_, bool)> = None;
         for change in changes.unpack().filter(|change| watches.may_trigger(change.event, &change.path)) {
             if change.event == EventType::NodeChildrenChanged {
-                match &parent {
-                    Some((path, false)) if *path == change.path => continue,
-                    Some((path, true)) if *path == change.path => {}
-                    _ => parent = Some((change.path.clone(), watches.has_persistent(&change.path))),
+                match parent.as_ref().filter(|(path, _)| *path == change.path) {
+                    Some((_, false)) => continue,
+                    Some((_, true)) => {}
+                    None => parent = Some((change.path.clone(), watches.has_persistent(&change.path))),
                 }
             }
             self.0.push(change);

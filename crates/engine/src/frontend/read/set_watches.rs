@@ -33,7 +33,7 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) -> Result<(), Halt> {
-        if !self.connections[id].queue().is_empty() || self.connections[id].is_attaching {
+        if !self.connections[id].queue().is_empty() || self.connections[id].holds_requests() {
             return self.halt(id, Pause::LongRequest);
         }
         self.count_received(id);

@@ -202,19 +202,17 @@ impl Replicator {
 
     /// Asks the followers for receipts of the entries that they have not confirmed. A follower sends none for the entries that arrive
     /// before its disk has proved slow.
-    pub fn request_receipts(&mut self) {
+    ///
+    /// Returns the last entry that a majority of the voters has in its log or its memory, if this node leads.
+    pub fn request_receipts(&mut self) -> Option<LogIndex> {
+        let mut received = vec![self.last_index()];
         for peer in self.progress().into_iter().filter(|peer| peer.voter) {
             let progress = self.follower(peer.node.0);
             if progress.state == ProgressState::Replicate && peer.received.0 + 1 < progress.next_idx {
                 self.send_empty_append(peer.node.0);
             }
+            received.push(peer.received);
         }
-    }
-
-    /// Returns the last entry that a majority of the voters has in its log or its memory, if this node leads.
-    pub fn received_by_majority(&self) -> Option<LogIndex> {
-        let others = self.progress().into_iter().filter(|peer| peer.voter).map(|peer| peer.received);
-        let mut received: Vec<LogIndex> = others.chain([self.last_index()]).collect();
         received.sort_unstable();
         self.is_leader().then(|| received[(received.len() - 1) / 2])
     }

@@ -45,8 +45,7 @@ impl Core {
             self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
         }
         self.commit_timer.must_propose = !self.replicator.is_backlog_full();
-        self.replicator.request_receipts();
-        if let Some(index) = self.replicator.received_by_majority().filter(|&index| index > committed) {
+        if let Some(index) = self.replicator.request_receipts().filter(|&index| index > committed) {
             let term = self.replicator.term();
             self.broadcast(RECEIVED_VERSION, &PeerFrame::Received { term, index });
             self.accept_resumes(term, index);

@@ -39,6 +39,7 @@ pub enum SessionWork {
 }
 
 impl SessionWork {
+    pub(crate) const ALL: [SessionWork; 4] = [Self::Open, Self::Resume, Self::Close, Self::Expire];
     /// The weight of the work that has a deadline: a late resume loses its session, and a late expiry keeps a lock.
     const DEADLINE_WEIGHT: u32 = 8;
 
@@ -55,13 +56,17 @@ impl SessionWork {
         Ticket::new(stream, Class { group: self.group(), member: 0, weight }, cost)
     }
 
+    /// The position in [`ALL`](Self::ALL).
+    pub(crate) fn index(self) -> usize {
+        self as usize - 1
+    }
+
     pub(crate) fn group(self) -> u64 {
         (self as u64).wrapping_neg()
     }
 
     pub fn of(class: Class) -> Option<SessionWork> {
-        use SessionWork::*;
-        [Open, Resume, Close, Expire].into_iter().find(|work| work.group() == class.group)
+        Self::ALL.into_iter().find(|work| work.group() == class.group)
     }
 }
 

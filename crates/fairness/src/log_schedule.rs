@@ -125,9 +125,8 @@ pub struct LogSchedule<T> {
     assumed_latency: Option<(u64, MonoTime)>,
     /// The position after the last sample.
     sample_end: u64,
-    /// The cost of the [`SessionWork`] that is queued or in the log, and the part of it that resumes sessions.
-    session_cost: u64,
-    resume_cost: u64,
+    /// The cost that is queued or in the log, by [`SessionWork`].
+    session_cost: [u64; SessionWork::ALL.len()],
     contention: Contention,
     demand: Demand,
     gap: Gap,
@@ -148,8 +147,7 @@ impl<T> Default for LogSchedule<T> {
             latency_us: 0,
             assumed_latency: None,
             sample_end: 0,
-            session_cost: 0,
-            resume_cost: 0,
+            session_cost: Default::default(),
             contention: Contention::default(),
             demand: Demand::default(),
             gap: Gap::default(),
@@ -176,11 +174,10 @@ impl<T> LogSchedule<T> {
         self.record_load(now);
         let work = SessionWork::of(ticket.class);
         if let Some(work) = work {
-            self.session_cost += cost;
-            self.resume_cost += if work == SessionWork::Resume { cost } else { 0 };
+            self.session_cost[work.index()] += cost;
         }
         // Single sessions come and go all the time, and must not narrow the window of a client that writes alone.
-        if work.is_none() || self.session_cost >= window {
+        if work.is_none() || self.session_cost.iter().sum::<u64>() >= window {
             self.contention.arrived(ticket, window, || self.queue.has_stream(ticket.stream), now);
         }
         let size = if cost > window / 2 { Size::Long } else { Size::Short };
@@ -219,7 +216,7 @@ impl<T> LogSchedule<T> {
 
     /// Whether a resume is queued or awaits its apply.
     pub fn has_resumes(&self) -> bool {
-        self.resume_cost > 0
+        self.session_cost[SessionWork::Resume.index()] > 0
     }
 
     /// Appends all queued resumes, whatever the window holds.
@@ -271,9 +268,7 @@ impl<T> LogSchedule<T> {
             }
             self.in_log.remove(write.ticket.cost, write.part);
             if let Some(work) = SessionWork::of(write.ticket.class) {
-                let cost = u64::from(write.ticket.cost);
-                self.session_cost -= cost;
-                self.resume_cost -= if work == SessionWork::Resume { cost } else { 0 };
+                self.session_cost[work.index()] -= u64::from(write.ticket.cost);
             }
             if write.is_counted {
                 self.demand.applied(write.ticket, write.part, took, self.window(), now);

@@ -206,8 +206,8 @@ impl Relay {
         can_close
     }
 
-    /// If `is_final`, no request waits for a reply, although it may then be impossible to repeat.
-    fn send_queued(&mut self, mut is_final: bool, now: MonoTime) {
+    /// If `sends_all`, no request waits for a reply, although it may then be impossible to repeat.
+    fn send_queued(&mut self, mut sends_all: bool, now: MonoTime) {
         let (Phase::Serving, Some(welcome), 0) =
             (&self.link.phase, self.link.welcome, self.link.request_left)
         else {
@@ -222,11 +222,11 @@ impl Relay {
         let unsent_bytes = self.requests.frames.len() - self.requests.sent_bytes;
         self.link.output.tail().reserve(unsent_bytes.min(self.allowance).min(64 << 10));
         let reply_window = self.link.reply_window.unwrap_or(LEAST_REPLY_WINDOW);
-        while self.send_overtaking(is_final)
+        while self.send_overtaking(sends_all)
             && let Some(request) = self.requests.in_order.get(self.requests.sent)
         {
             let keeps_order = self.requests.keeps_order(request);
-            let may_send = if is_final {
+            let may_send = if sends_all {
                 // Beyond this count, the record would drop outcomes that a client with its own xids may still query.
                 self.requests.writes < Xid::MOST_UNANSWERED
             } else {
@@ -245,7 +245,7 @@ impl Relay {
             let xid = self.requests.next_xid(self.traits.queries_outcomes);
             append(self.link.output.tail(), self.requests.mark_sent(xid), xid);
             // Each request renews the session, so those of a frozen client must not follow one round trip at a time (P3).
-            is_final |= !self.has_unread_input && now.since(self.client_heard) >= self.session_timeout() / 2;
+            sends_all |= !self.has_unread_input && now.since(self.client_heard) >= self.session_timeout() / 2;
         }
         // Pings do not wait for requests that are held back.
         self.requests.send_pings(self.link.output.tail());
@@ -255,14 +255,14 @@ impl Relay {
     ///
     /// Credentials wait for the replies to earlier requests, which would otherwise be repeated with identities that they did not
     /// have (P4).
-    fn send_overtaking(&mut self, is_final: bool) -> bool {
+    fn send_overtaking(&mut self, sends_all: bool) -> bool {
         while let Some(index) = self.requests.overtaking.iter().position(|request| !request.is_sent) {
             let Overtaking { follows, xid, .. } = self.requests.overtaking[index];
             if follows > self.requests.sent {
                 break;
             }
             if follows > 0 && xid != Xid::PING || xid == SASL_XID && self.is_candidate_attaching() {
-                if !is_final && !self.must_send() {
+                if !sends_all && !self.must_send() {
                     return false;
                 }
                 self.requests.stop_awaiting();

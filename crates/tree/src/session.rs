@@ -56,7 +56,8 @@ pub enum SecretChange {
     None,
     /// A new secret with this hash is sent to the client.
     Offer([u8; 32]),
-    /// The client has presented the new secret with this hash. No other secret is accepted from now on.
+    /// The client has presented the secret with this hash. If one was offered, no other is accepted from now on. Otherwise
+    /// nothing changes, and the attach is a [fenced move](crate::State::has_only_moved_since).
     Confirm([u8; 32]),
 }
 
@@ -80,6 +81,8 @@ pub(crate) struct SessionTable {
     sum: u64,
     /// Present during a snapshot walk.
     pub(crate) stash: Option<SessionStash>,
+    /// For each session whose last attaches were fenced moves, the generation before them. Derived from apply, and not in snapshots.
+    moved_since: BTreeMap<SessionId, Generation>,
 }
 
 impl SessionTable {
@@ -122,6 +125,7 @@ impl SessionTable {
 
     pub(crate) fn remove(&mut self, id: SessionId) {
         self.keep_for_snapshot(id);
+        self.moved_since.remove(&id);
         if let Some(old) = self.rows.remove(&id) {
             self.sum = self.sum.wrapping_sub(digest::of_session(id, &old));
         }
@@ -135,6 +139,21 @@ impl SessionTable {
             change(row);
             self.sum = self.sum.wrapping_sub(before).wrapping_add(digest::of_session(id, row));
         }
+    }
+
+    /// Records the kind of the attach that follows the generation `seen`.
+    pub(crate) fn record_attach(&mut self, id: SessionId, seen: Generation, is_fenced_move: bool) {
+        if is_fenced_move {
+            self.moved_since.entry(id).or_insert(seen);
+        } else {
+            self.moved_since.remove(&id);
+        }
+    }
+
+    pub(crate) fn has_only_moved_since(&self, id: SessionId, generation: Generation) -> bool {
+        self.get(id).is_some_and(|row| {
+            (*self.moved_since.get(&id).unwrap_or(&row.generation)..=row.generation).contains(&generation)
+        })
     }
 
     /// Validates a write's sequence number: only the next one of the current generation is accepted (invariant 6).

@@ -186,6 +186,12 @@ impl State {
         self.change_log.expire(time_ms);
     }
 
+    /// Whether a session has had this generation, and every later attach is known to be a fenced move. Each of those has passed this
+    /// test itself, so all are by the proxy that had the generation (invariant 5f).
+    pub fn has_only_moved_since(&self, session: SessionId, generation: Generation) -> bool {
+        self.sessions.has_only_moved_since(session, generation)
+    }
+
     /// Applies one command. Failures are reported in the outcome.
     ///
     /// Changes of znodes are added to `changes`, in the order in which ZooKeeper triggers watches. `None` saves that
@@ -318,7 +324,7 @@ impl State {
         if current != Some(seen) {
             return Outcome::AttachRefused { session, current };
         }
-        let generation = Generation(seen.0.saturating_add(1));
+        let (generation, mut is_fenced_move) = (Generation(seen.0.saturating_add(1)), false);
         self.sessions.update(session, |row| {
             row.generation = generation;
             row.sequence = Sequence(0);
@@ -334,9 +340,11 @@ impl State {
                 (SecretChange::Confirm(hash), NextSecret::Offered { .. }) => {
                     (row.secret_hash, row.next_secret) = (hash, NextSecret::None);
                 }
-                (SecretChange::None | SecretChange::Confirm(_), _) => {}
+                (SecretChange::Confirm(_), _) => is_fenced_move = true,
+                (SecretChange::None, _) => {}
             }
         });
+        self.sessions.record_attach(session, seen, is_fenced_move);
         Outcome::Attached { session, generation, timeout_ms, server }
     }
 

@@ -11,6 +11,13 @@ use crate::jute::{Limits, Reader, Result};
 pub const PASSWORD_BYTES: usize = 16;
 /// The password with which Ostler's clients request a new session (protocol, "Handshake"). Other servers ignore it.
 pub const OSTLER_CLIENT: [u8; PASSWORD_BYTES] = *b"ostler client v1";
+/// The start of the secret of such a session, so that every server recognizes its client after a reconnect. 96 random bits remain.
+pub const OSTLER_SECRET_PREFIX: &[u8; 4] = b"ostl";
+
+/// Whether a session with this secret was requested with [`OSTLER_CLIENT`].
+pub fn is_ostler_secret(secret: &[u8]) -> bool {
+    secret.starts_with(OSTLER_SECRET_PREFIX)
+}
 
 /// The first frame of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -34,6 +34,7 @@
 pub mod changes;
 pub mod connect;
 pub mod event;
+pub mod fence;
 mod first_path;
 pub mod frame;
 mod header;

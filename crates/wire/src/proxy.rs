@@ -131,14 +131,20 @@ impl<'a> Hello<'a> {
 
     /// Returns the extension in the payload of a ConnectRequest, if it has a valid one.
     pub fn find(payload: &'a [u8]) -> Option<Hello<'a>> {
+        Hello::split(payload).map(|(hello, _)| hello)
+    }
+
+    /// Also returns the bytes that follow.
+    pub(crate) fn split(payload: &'a [u8]) -> Option<(Hello<'a>, &'a [u8])> {
         // The password follows the version, zxid, timeout and session.
         let reader = &mut extension(payload, 24)?;
-        Some(Hello {
+        let hello = Hello {
             ensemble: reader.long().ok()?.cast_unsigned(),
             traits: Traits::read(reader).ok()?,
             moved: MoveReason::from_code(reader.byte().ok()?),
             ticket: reader.buffer().ok()??,
-        })
+        };
+        Some((hello, reader.rest()))
     }
 }
 
@@ -196,17 +202,23 @@ impl ReplyWindow {
 
     /// Returns the extension in the payload of a ConnectResponse, if it has a valid one.
     pub fn find(payload: &[u8]) -> Option<ReplyWindow> {
+        ReplyWindow::split(payload).map(|(window, _)| window)
+    }
+
+    /// Also returns the bytes that follow.
+    pub(crate) fn split(payload: &[u8]) -> Option<(ReplyWindow, &[u8])> {
         let reader = &mut extension(payload, 16)?;
         Welcome::read(reader)?;
-        Some(ReplyWindow(after_magic(reader.rest())?.int().ok()?.cast_unsigned()))
+        let reader = &mut after_magic(reader.rest())?;
+        Some((ReplyWindow(reader.int().ok()?.cast_unsigned()), reader.rest()))
     }
 }
 
-fn after_magic(bytes: &[u8]) -> Option<Reader<'_>> {
+pub(crate) fn after_magic(bytes: &[u8]) -> Option<Reader<'_>> {
     Some(Reader::new(bytes.strip_prefix(MAGIC)?, Limits::default()))
 }
 
-fn extend_frame(out: &mut Vec<u8>, start: usize, fields: impl FnOnce(&mut Writer<'_>)) {
+pub(crate) fn extend_frame(out: &mut Vec<u8>, start: usize, fields: impl FnOnce(&mut Writer<'_>)) {
     out.extend_from_slice(MAGIC);
     fields(&mut Writer::new(out));
     let len = i32::try_from(out.len() - start - LENGTH_BYTES).expect("a handshake is short");
@@ -444,6 +456,7 @@ mod tests {
     use ostler_types::SessionId;
 
     use super::*;
+    use crate::fence::{Fence, Fenced};
     use crate::{ConnectRequest, ConnectResponse};
 
     #[test]
@@ -462,10 +475,13 @@ mod tests {
         request.encode(&mut bytes);
         assert!(Hello::find(&bytes[4..]).is_none());
         hello.append_to(&mut bytes);
+        assert!((4..bytes.len()).all(|end| Hello::find(&bytes[4..end]).is_none()));
+        Fence(Generation(6)).append_to(&mut bytes);
         assert_eq!(frame::scan(&bytes, 1024), frame::Scan::Frame(4..bytes.len()));
         assert_eq!(ConnectRequest::decode(&bytes[4..]), Ok(request));
         assert!(Hello::find(&bytes[4..]) == Some(hello));
-        assert!((4..bytes.len()).all(|end| Hello::find(&bytes[4..end]).is_none()));
+        assert_eq!(Fence::find(&bytes[4..]), Some(Fence(Generation(6))));
+        assert!((4..bytes.len()).all(|end| Fence::find(&bytes[4..end]).is_none()));
 
         let welcome = Welcome { ensemble: 5, server: 2.into(), generation: Generation(3), max_frame: 100 };
         let (response, mut bytes) = (ConnectResponse::expired(Some(false)), b"earlier".to_vec());
@@ -473,6 +489,9 @@ mod tests {
         welcome.append_to(&mut bytes, 7);
         assert_eq!(ReplyWindow::find(&bytes[11..]), None);
         ReplyWindow(9).append_to(&mut bytes, 7);
+        assert_eq!(Fenced::find(&bytes[11..]), None);
+        Fenced { is_attaching: true }.append_to(&mut bytes, 7);
+        assert_eq!(Fenced::find(&bytes[11..]), Some(Fenced { is_attaching: true }));
         assert_eq!(ReplyWindow::find(&bytes[11..]), Some(ReplyWindow(9)));
         assert_eq!(frame::scan(&bytes[7..], 1024), frame::Scan::Frame(4..bytes.len() - 7));
         assert_eq!(

@@ -10,6 +10,7 @@ mod disconnects;
 mod eviction;
 mod exactly_once;
 mod fairness;
+mod fences;
 mod in_doubt;
 mod keeper;
 mod keeper_order;

@@ -6,13 +6,21 @@ use ostler_engine::ConnectionEnd;
 use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::ConnectRequest;
+use ostler_wire::fence::Fence;
 use ostler_wire::proxy::{Hello, MoveReason, PROXY_XID, STATUS_REQUEST, Status};
 use ostler_wire::replay::ReplayStep;
 
 use crate::records::{connect_as, path, read};
-use crate::world::{Options, Session, World, code, create, create_with, data_of};
+use crate::world::{Options, Peer, Session, World, code, create, create_with, data_of};
 
 pub fn connect_proxy(world: &mut World, resume: Option<&Session>, moved: Option<MoveReason>) -> Session {
+    let peer = greet(world, resume, Hello { moved, ..Hello::default() }, None);
+    let (id, timeout_ms, password) = world.handshake_answer(peer).unwrap();
+    Session { peer, id, password: password.unwrap().try_into().unwrap(), timeout_ms }
+}
+
+/// Sends a proxy's handshake.
+pub fn greet(world: &mut World, resume: Option<&Session>, hello: Hello<'_>, fence: Option<Fence>) -> Peer {
     let (peer, mut bytes) = (world.open(1), Vec::new());
     ConnectRequest {
         protocol_version: 0,
@@ -23,11 +31,11 @@ pub fn connect_proxy(world: &mut World, resume: Option<&Session>, moved: Option<
         read_only: Some(false),
     }
     .encode(&mut bytes);
-    Hello { moved, ..Hello::default() }.append_to(&mut bytes);
+    hello.append_to(&mut bytes);
+    fence.inspect(|fence| fence.append_to(&mut bytes));
     world.send(peer, &bytes);
     world.settle();
-    let (id, timeout_ms, password) = world.handshake_answer(peer).unwrap();
-    Session { peer, id, password: password.unwrap().try_into().unwrap(), timeout_ms }
+    peer
 }
 
 #[test]

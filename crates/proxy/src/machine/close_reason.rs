@@ -39,11 +39,11 @@ close_reasons! {
     ConnectionLimit, "connection_limit", "the servers accept no more connections from this host; remedy: raise maxClientCnxns";
     SessionEnded, "session_ended", "the session has expired or was ended by an operator";
     ServerClosed, "server_closed", "the server closed the connection because of this client";
-    Superseded, "superseded", "another connection to this proxy has resumed the session";
+    Superseded, "superseded", "another connection may have resumed the session";
     PlainRelay, "plain_relay", "the server was lost, and it was read-only or does not support moving sessions";
     LoginLost, "login_lost", "the server was lost, and the client's identities cannot be restored";
     ReplyInterrupted, "reply_interrupted", "the server was lost within a reply or transaction that could not be held back";
-    RequestNotRepeatable, "request_not_repeatable", "the server was lost during a reconfig, an administrative write, or a request that could not be kept";
+    RequestNotRepeatable, "request_not_repeatable", "the server was lost during a resume, a reconfig, an administrative write, or a request that could not be kept";
     OutcomeUnknown, "outcome_unknown", "the server was lost, and the order of the unanswered writes cannot be reproduced";
     HistoryUnavailable, "history_unavailable", "no server has the events, replies or earlier state that the session needs to continue";
     RepeatedFailure, "repeated_failure", "several connections in a row failed at the same request";

@@ -1,13 +1,16 @@
 //! The client's first frame, and the handshake with each server.
 
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{SessionId, Zxid};
+use ostler_types::{Generation, SessionId, Zxid};
+use ostler_wire::connect::is_ostler_secret;
+use ostler_wire::fence::{Fence, Fenced};
 use ostler_wire::keeper::{self, Transport};
 use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Welcome};
 use ostler_wire::{ConnectRequest, ConnectResponse, frame};
 
 use super::link::Phase;
 use super::relay::{Login, Session};
+use super::replies::closing_reason;
 use super::{CloseReason, Event, Relay};
 
 /// Largest handshake frame, as on a server.
@@ -59,6 +62,12 @@ impl Relay {
         }
     }
 
+    pub(super) fn is_ostler_client(&self) -> bool {
+        // The password of a request for a new session starts like the secret.
+        let Some(Greeting::Connect(client)) = &self.greeting else { return false };
+        client.password.as_deref().is_some_and(is_ostler_secret)
+    }
+
     /// Returns the ConnectRequest for a new server connection. `ensemble` applies to the client's own, and `moved` to later ones.
     pub(super) fn connect_request(&self, ensemble: Option<u64>, moved: Option<MoveReason>) -> Vec<u8> {
         let Some(Greeting::Connect(client)) = &self.greeting else { return Vec::new() };
@@ -86,6 +95,7 @@ impl Relay {
         request.encode(&mut frame);
         if let Some(hello) = hello {
             hello.append_to(&mut frame);
+            Fence(self.generation()).append_to(&mut frame);
         }
         frame
     }
@@ -98,16 +108,24 @@ impl Relay {
             frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return self.server_closed(now),
         };
         self.link.input.consume(frame::LENGTH_BYTES + payload.len());
+        if closing_reason(&payload).is_some() {
+            return self.refused(CloseReason::Superseded, now);
+        }
         let response = ConnectResponse::decode(&payload).ok();
         let Some(response) = response.filter(|response| response.protocol_version != keeper::NOT_HERE) else {
             return self.server_closed(now);
         };
-        let welcome = Welcome::find(&payload);
+        let (welcome, fenced) = (Welcome::find(&payload), Fenced::find(&payload));
+        // Ostler 0.4 checks no fence. Only the very next generation then proves that no other connection has had the session.
+        let is_displaced =
+            fenced.is_none() && welcome.is_some_and(|it| it.generation != self.generation().next());
+        self.link.is_attaching = fenced.is_some_and(|fenced| fenced.is_attaching);
         self.link.reply_window = ReplyWindow::find(&payload).map(|window| window.0 as usize);
         let timeout = Millis(u64::try_from(response.timeout_ms).unwrap_or(0));
         match (&self.session, welcome) {
             (None, _) => self.establish(response, timeout, welcome, now),
             (Some(_), _) if response.is_expired() => self.close(CloseReason::SessionEnded),
+            (Some(_), _) if is_displaced => self.close(CloseReason::Superseded),
             // The client would go on relying on its session after the ensemble may have ended it.
             (Some(session), _) if timeout < session.timeout => self.close(CloseReason::TimeoutReduced),
             (Some(session), Some(welcome)) if response.session == session.id => {
@@ -141,7 +159,15 @@ impl Relay {
         self.session = welcome.map(|Welcome { ensemble, server, .. }| {
             let password = response.password.unwrap_or_default().into();
             let handshake = now.since(self.link.opened);
-            Session { id: response.session, password, timeout, handshake, ensemble, server }
+            Session {
+                id: response.session,
+                password,
+                timeout,
+                handshake,
+                ensemble,
+                server,
+                generation: Generation(0),
+            }
         });
         self.link.welcome = welcome;
         self.link.phase = if welcome.is_some() { Phase::Serving } else { Phase::Plain };

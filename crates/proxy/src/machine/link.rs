@@ -1,5 +1,6 @@
 //! The life cycle of server connections: when to give one up, and when to try the next.
 
+use ostler_types::Generation;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::proxy::{MoveReason, Welcome};
 
@@ -51,6 +52,9 @@ pub(super) struct Link {
     pub(super) welcome: Option<Welcome>,
     /// `None` for Ostler 0.3, which also answers no inquiry and sends no keepalives.
     pub(super) reply_window: Option<usize>,
+    /// Set while the attach is answered but not applied. Its generation may then still go to another connection.
+    #[serde(default)]
+    pub(super) is_attaching: bool,
     pub(super) input: Buffer,
     pub(super) output: Buffer,
     /// Length of the complete frames in `input` that are known to contain no progress notice.
@@ -82,6 +86,7 @@ impl Link {
             phase,
             welcome: None,
             reply_window: None,
+            is_attaching: false,
             input: Buffer::default(),
             output: Buffer::default(),
             scanned: 0,
@@ -115,7 +120,7 @@ pub(super) struct Move {
     pub(super) reason: MoveReason,
     started: MonoTime,
     /// The time at which the client would abandon a direct connection.
-    give_up_at: MonoTime,
+    pub(super) give_up_at: MonoTime,
     refusals: u32,
     /// The reason for giving up: the last refusal, if a server has accepted the session at all.
     failure: CloseReason,
@@ -187,7 +192,12 @@ impl Relay {
         debug_assert!(!self.has_server());
         self.link = Link::new(Phase::Handshake, now);
         self.attempts.count += 1;
-        let request = self.connect_request(ensemble, self.moving.as_ref().map(|moving| moving.reason));
+        // A server treats a rebalancing as a move whose old connection still works.
+        let reason = self.moving.as_ref().map(|moving| match moving.reason {
+            MoveReason::Rebalanced => MoveReason::ConnectionLost,
+            reason => reason,
+        });
+        let request = self.connect_request(ensemble, reason);
         self.link.output.push(&request);
         self.advance(now);
     }
@@ -244,6 +254,17 @@ impl Relay {
             && now.since(self.link.oldest_since) >= SLOW
     }
 
+    /// The newest generation that this relay is known to have had.
+    pub(super) fn generation(&self) -> Generation {
+        let current = self.link.welcome.filter(|_| !self.link.is_attaching).map(|welcome| welcome.generation);
+        let earlier = self.session.as_ref().map(|session| match session.generation {
+            // The state of release 0.4 lacks it. A generation that is too old can only fail the move.
+            Generation(0) => self.requests.written_in.max(Generation(1)),
+            known => known,
+        });
+        current.or(earlier).unwrap_or_default()
+    }
+
     /// The reason why the session could not continue if the connection were lost now.
     pub(super) fn obstacle(&self) -> Option<CloseReason> {
         if self.link.is_torn {
@@ -253,7 +274,10 @@ impl Relay {
         } else if matches!(self.login, Login::Incomplete) || !self.requests.knows_identities() {
             Some(CloseReason::LoginLost)
         } else {
-            (!self.requests.are_repeatable() || self.session.is_some() && self.link.request_left > 0)
+            let awaits_own_attach = self.link.is_attaching && self.link.is_serving();
+            (!self.requests.are_repeatable()
+                || self.session.is_some() && self.link.request_left > 0
+                || awaits_own_attach)
                 .then_some(CloseReason::RequestNotRepeatable)
         }
     }
@@ -318,6 +342,8 @@ impl Relay {
     }
 
     fn disconnect(&mut self, now: MonoTime) {
+        let generation = self.generation();
+        self.session.iter_mut().for_each(|session| session.generation = generation);
         self.link = Link::new(Phase::Down, now);
         (self.is_rebalancing, self.wanted_move) = (false, None);
         self.requests.disconnected();

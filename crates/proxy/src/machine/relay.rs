@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ServerId, SessionId, Zxid};
+use ostler_types::{Generation, ServerId, SessionId, Zxid};
 use ostler_wire::keeper::Transport;
 use ostler_wire::proxy::{MoveReason, Traits};
 
@@ -58,6 +58,9 @@ pub(super) struct Session {
     pub(super) ensemble: u64,
     /// The server that last served the session.
     pub(super) server: ServerId,
+    /// The newest generation that an earlier connection of this relay is known to have had, or 0.
+    #[serde(default)]
+    pub(super) generation: Generation,
 }
 
 /// The progress of a client's SASL login.

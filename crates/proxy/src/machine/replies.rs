@@ -1,7 +1,10 @@
 //! The server's frames: held back until a progress notice, and then passed on with the client's xids.
 
+use std::borrow::Cow;
+
 use ostler_types::time::MonoTime;
 use ostler_types::{Xid, Zxid};
+use ostler_wire::fence::UNSOLICITED_ZXID;
 use ostler_wire::frame::{self, LENGTH_BYTES};
 use ostler_wire::proxy::{MoveReason, NOTICE_XID, Notice, PROXY_XID, WatchModes};
 use ostler_wire::{ReplyHeader, ReplyWriter, WatchEvent};
@@ -20,6 +23,12 @@ fn head(bytes: &[u8]) -> Result<Option<(ReplyHeader, usize)>, CloseReason> {
     let len = usize::try_from(i32::from_be_bytes(*length)).ok().filter(|&len| len >= ReplyHeader::BYTES);
     let len = LENGTH_BYTES + len.ok_or(CloseReason::BadReply)?;
     Ok(ReplyHeader::decode(rest).ok().map(|(header, _)| (header, len)))
+}
+
+/// Returns the server's reason if it has sent a notice in place of a ConnectResponse.
+pub(super) fn closing_reason(payload: &[u8]) -> Option<Cow<'_, str>> {
+    let (header, body) = ReplyHeader::decode(payload).ok().filter(|(header, _)| header.xid == NOTICE_XID)?;
+    if let Ok(Notice::Closing { reason }) = Notice::decode(header, body) { Some(reason) } else { None }
 }
 
 impl Relay {
@@ -123,6 +132,7 @@ impl Relay {
         let moves = match reason {
             "shutdown" => MoveReason::ServerStopped,
             "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
+            "attach_lost" => MoveReason::ConnectionLost,
             "moved" if self.is_candidate_attaching() || self.attempts.take_abandoned_handshake(now) => {
                 MoveReason::ConnectionLost
             }
@@ -151,7 +161,7 @@ impl Relay {
             let (header, body) = ReplyHeader::decode(&frame[payload]).map_err(|_| CloseReason::BadReply)?;
             match header.xid {
                 NOTICE_XID => {
-                    self.handle_notice(Notice::decode(header, body).map_err(|_| CloseReason::BadReply)?)
+                    self.handle_notice(Notice::decode(header, body).map_err(|_| CloseReason::BadReply)?, now)
                 }
                 PROXY_XID => self.handle_resume_reply(header, body, now)?,
                 Xid::NOTIFICATION => {
@@ -166,7 +176,7 @@ impl Relay {
         Ok(())
     }
 
-    fn handle_notice(&mut self, notice: Notice<'_>) {
+    fn handle_notice(&mut self, notice: Notice<'_>, now: MonoTime) {
         match notice {
             Notice::Progress { zxid, traits } => {
                 (self.traits, self.link.is_torn) = (traits, false);
@@ -174,6 +184,8 @@ impl Relay {
                 if self.link.is_serving() {
                     self.advance_position(zxid);
                 }
+                self.link.is_attaching &= zxid == Zxid::ZERO;
+                self.finish_resume(now);
             }
             Notice::Watched { modes, path } => self.watches.add(&path, modes),
             Notice::Unwatched { modes, path } => self.watches.remove(&path, modes),
@@ -185,20 +197,7 @@ impl Relay {
     /// Passes on the reply to a client's request. `frame` may be only its start.
     fn handle_reply(&mut self, header: ReplyHeader, frame: &[u8], now: MonoTime) -> Result<(), CloseReason> {
         let Some(request) = self.requests.oldest().filter(|request| request.xid == header.xid) else {
-            let xid = self
-                .requests
-                .overtaking_answered(header.xid, header.err == 0)
-                .ok_or(CloseReason::BadReply)?;
-            if header.xid == Xid::PING && !self.link.is_serving() {
-                // The server is ahead of the events that the replay has delivered.
-                let mut reply = Vec::new();
-                ReplyWriter::begin(&mut reply, xid, self.position, None);
-                self.emit(&reply);
-            } else {
-                self.advance_position(header.zxid);
-                self.emit_reply(frame, xid);
-            }
-            return Ok(());
+            return self.handle_overtaking_reply(header, frame, now);
         };
         if !self.accept_replayed_read(header.zxid) {
             self.refused(CloseReason::HistoryUnavailable, now);
@@ -209,6 +208,43 @@ impl Relay {
             .then(|| config_znode::without_client_addresses(header.xid, header.zxid, &frame[HEAD_BYTES..]));
         self.answer_oldest(edited.flatten().as_deref().unwrap_or(frame), header.zxid);
         Ok(())
+    }
+
+    fn handle_overtaking_reply(
+        &mut self,
+        header: ReplyHeader,
+        frame: &[u8],
+        now: MonoTime,
+    ) -> Result<(), CloseReason> {
+        // It must not pass for the reply to a ping that has not reached the server.
+        let is_unsolicited = header.xid == Xid::PING && header.zxid == UNSOLICITED_ZXID;
+        let xid = if !is_unsolicited {
+            self.requests.overtaking_answered(header.xid, header.err == 0).ok_or(CloseReason::BadReply)?
+        } else if self.needs_unsolicited_ping(now) {
+            Xid::PING
+        } else {
+            return Ok(());
+        };
+        if is_unsolicited || header.xid == Xid::PING && !self.link.is_serving() {
+            // The server may be ahead of the events that the replay has delivered.
+            let mut reply = Vec::new();
+            ReplyWriter::begin(&mut reply, xid, self.position, None);
+            self.emit(&reply);
+            let give_up_at = now + self.session_timeout() * 2 / 3;
+            self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
+        } else {
+            self.advance_position(header.zxid);
+            self.emit_reply(frame, xid);
+        }
+        Ok(())
+    }
+
+    /// Whether a server would send a direct client such a reply now.
+    fn needs_unsolicited_ping(&self, now: MonoTime) -> bool {
+        self.requests.has_unanswered()
+            && self.output.is_empty()
+            && now.since(self.client_told) >= self.session_timeout() / 2
+            && !self.is_ostler_client()
     }
 
     /// Passes on the reply to the oldest request in flight.

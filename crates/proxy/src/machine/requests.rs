@@ -149,6 +149,11 @@ impl Requests {
         self.sent > 0 || self.overtaking.iter().any(|request| request.is_sent)
     }
 
+    /// Whether the client waits for a reply.
+    pub(super) fn has_unanswered(&self) -> bool {
+        !self.in_order.is_empty() || !self.overtaking.is_empty()
+    }
+
     pub(super) fn knows_identities(&self) -> bool {
         self.identity_bytes <= MAX_IDENTITY_BYTES
     }

@@ -12,7 +12,8 @@ use super::link::Phase;
 use super::{Relay, RelayOptions};
 
 pub const MAGIC: [u8; 8] = *b"OSTPROXY";
-pub const VERSION: u32 = 1;
+/// 2: the server connections have sent a fence, so they may get frames that release 0.4 rejects.
+pub const VERSION: u32 = 2;
 /// Bounds the recursion for unknown fields. The state itself has about ten levels.
 const MAX_DEPTH: usize = 32;
 

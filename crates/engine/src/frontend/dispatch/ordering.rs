@@ -302,12 +302,15 @@ impl Frontend {
         if self.close_if_attach_lost(id, state) {
             return;
         }
-        let connection = &mut self.connections[id];
+        let connection = &self.connections[id];
         // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
         // watches have missed while a setWatches is deferred, or that a replay has yet to send.
         let is_behind = connection.awaits_watches() || connection.is_replaying();
-        let zxid = if is_behind { Zxid::ZERO } else { state.last_zxid() };
-        ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
+        self.send_ping_reply(id, if is_behind { Zxid::ZERO } else { state.last_zxid() }, now);
+    }
+
+    pub(super) fn send_ping_reply(&mut self, id: ConnId, zxid: Zxid, now: MonoTime) {
+        ReplyWriter::begin(self.connections[id].output.bytes(), Xid::PING, zxid, None);
         self.answered(id, OpCode::Ping, Xid::PING, zxid, now, now);
     }
 }

@@ -1,14 +1,16 @@
 //! Sends unsolicited ping replies to clients whose requests wait for a long command, or for their attach.
 //!
 //! A client that keeps sending requests sends no pings, and libzookeeper sends none while a request is unanswered. Either would
-//! give up its connection after two thirds of its timeout without a reply.
+//! give up its connection after two thirds of its timeout without a reply. A proxy gets more of them and passes on those that its
+//! client needs, because only it knows what the client has received from earlier servers.
 
+use ostler_types::Zxid;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Xid, Zxid};
-use ostler_wire::{OpCode, ReplyWriter};
+use ostler_wire::fence::UNSOLICITED_ZXID;
 
 use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
+use crate::frontend::extensions::proxied::KEEPALIVE_INTERVAL;
 
 /// Interval between checks of all connections while some may need a reply.
 const CHECK_INTERVAL_MS: Millis = Millis(100);
@@ -24,12 +26,16 @@ impl Connection {
     /// Whether the client waits for a reply, and has had none for so long that it evidently sends no pings.
     fn needs_unsolicited_ping(&self, now: MonoTime) -> bool {
         let last_reply = self.stats.last_response.max(self.stats.established);
-        now.since(last_reply) >= Millis::from(self.timeout_ms) / 2
+        let interval = if self.is_proxied() { KEEPALIVE_INTERVAL } else { Millis::from(self.timeout_ms) / 2 };
+        // A proxy that moves a session holds its client's requests back until the attach.
+        let is_moving =
+            self.is_proxied() && self.is_attaching && self.end.is_none() && self.output.len() == 0;
+        now.since(last_reply) >= interval
             && self.has_replicated_session()
-            && self.awaits_replies()
+            && (self.awaits_replies() || is_moving)
             // These reject a reply that they have not requested.
-            && !self.is_ostler_client
-            && !self.is_proxied()
+            && !self.is_older_proxy()
+            && (!self.is_ostler_client || self.is_proxied())
     }
 }
 
@@ -52,13 +58,12 @@ impl Frontend {
                 && self.lease_holds(id, now)
                 && !self.close_if_attach_lost(id, &state)
             {
-                let connection = &mut self.connections[id];
                 // The client will stay silent, and the leader may complete the command long before this server.
                 if is_delayed {
-                    self.heartbeats.touch(connection, now);
+                    self.heartbeats.touch(&mut self.connections[id], now);
                 }
-                ReplyWriter::begin(connection.output.bytes(), Xid::PING, Zxid::ZERO, None);
-                self.answered(id, OpCode::Ping, Xid::PING, Zxid::ZERO, now, now);
+                let zxid = if self.connections[id].is_proxied() { UNSOLICITED_ZXID } else { Zxid::ZERO };
+                self.send_ping_reply(id, zxid, now);
             }
         }
         self.run_ready(&state, now);

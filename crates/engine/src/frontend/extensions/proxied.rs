@@ -13,8 +13,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ostler_recorder::{ClientKind, ENDS, end_index};
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{SessionId, WatcherKind, Zxid};
+use ostler_types::{Generation, SessionId, WatcherKind, Zxid};
 use ostler_watches::Modes;
+use ostler_wire::fence::{Fence, Fenced};
 use ostler_wire::proxy::{
     Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits,
     WatchModes, Welcome,
@@ -29,7 +30,7 @@ use crate::frontend::session::login::Login;
 use replay::Replay;
 
 /// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
-const KEEPALIVE_INTERVAL: Millis = Millis(250);
+pub(in crate::frontend) const KEEPALIVE_INTERVAL: Millis = Millis(250);
 
 /// A message authentication code.
 pub type Mac = [u8; 32];
@@ -128,6 +129,8 @@ pub(in crate::frontend) struct Resumable {
     is_proxied: bool,
     /// The reason why the proxy has moved the session to this connection.
     moved: Option<MoveReason>,
+    /// `None` for a proxy of release 0.4 or older.
+    fence: Option<Fence>,
     /// Set if frames were added since the last progress notice.
     owes_progress: bool,
     replay: Option<Replay>,
@@ -136,6 +139,26 @@ pub(in crate::frontend) struct Resumable {
 impl Connection {
     pub(in crate::frontend) fn is_proxied(&self) -> bool {
         self.resumable.as_ref().is_some_and(|resumable| resumable.is_proxied)
+    }
+
+    fn fence(&self) -> Option<Fence> {
+        self.resumable.as_ref()?.fence
+    }
+
+    /// The generation since which no other connection may have attached the session that a proxy moves here.
+    pub(in crate::frontend) fn fenced_at(&self) -> Option<Generation> {
+        self.fence()?.generation()
+    }
+
+    /// Whether the peer is a proxy that knows neither responses ahead of the attach nor unsolicited ping replies.
+    pub(in crate::frontend) fn is_older_proxy(&self) -> bool {
+        self.is_proxied() && self.fence().is_none()
+    }
+
+    /// Whether the ConnectResponse may precede the attach. In a rebalancing, the old connection serves reads until then.
+    pub(in crate::frontend) fn takes_early_response(&self) -> bool {
+        !self.is_older_proxy()
+            && self.resumable.as_ref().is_none_or(|it| it.moved != Some(MoveReason::Rebalanced))
     }
 
     /// Returns `None` unless the connection is a proxy's.
@@ -188,6 +211,7 @@ impl Connection {
             && self.end.is_none()
             && std::mem::take(&mut resumable.owes_progress)
         {
+            let published = if self.is_attaching { Zxid::ZERO } else { published };
             let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
             let (is_keeper, is_linearizable) = (self.keeper.is_recognised(), self.is_linearizable);
             let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
@@ -223,7 +247,7 @@ impl Frontend {
     pub(in crate::frontend) fn accept_hello(
         &mut self,
         id: ConnId,
-        hello: Hello<'_>,
+        (hello, fence): (Hello<'_>, Option<Fence>),
         session: SessionId,
     ) -> Result<(), ConnectionEnd> {
         if ![0, self.proxies.support.ensemble].contains(&hello.ensemble) {
@@ -246,7 +270,7 @@ impl Frontend {
         connection.is_linearizable |= hello.traits.is_linearizable;
         connection.retains_outcomes = hello.traits.queries_outcomes;
         connection.resumable =
-            Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, ..Resumable::default() }));
+            Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, fence, ..Resumable::default() }));
         self.proxies.has_connections = true;
         Ok(())
     }
@@ -264,7 +288,16 @@ impl Frontend {
             welcome.append_to(connection.output.bytes(), start);
             let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
             window.append_to(connection.output.bytes(), start);
+            if connection.fence().is_some() {
+                Fenced { is_attaching: connection.is_attaching }.append_to(connection.output.bytes(), start);
+            }
         }
+    }
+
+    /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
+    pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd) {
+        Notice::Closing { reason: ENDS[end_index(end)].into() }.encode(self.connections[id].output.bytes());
+        self.close(id, end);
     }
 
     /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.

@@ -3,7 +3,8 @@
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid, session_password};
-use ostler_wire::connect::OSTLER_CLIENT;
+use ostler_wire::connect::{OSTLER_CLIENT, OSTLER_SECRET_PREFIX, is_ostler_secret};
+use ostler_wire::fence::Fence;
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, inquiry, keeper};
 use subtle::ConstantTimeEq as _;
@@ -27,14 +28,10 @@ fn is_four_letter_word(bytes: &[u8]) -> bool {
     bytes.get(..WORD_BYTES).is_some_and(|word| word.iter().all(u8::is_ascii_lowercase))
 }
 
-/// Number of bytes of [`OSTLER_CLIENT`] with which the secret of such a client starts, so that every server recognizes it after a
-/// reconnect. 96 random bits remain.
-const TAG_BYTES: usize = 4;
-
 pub(super) fn is_ostler_client(request: &ConnectRequest<'_>) -> bool {
     request.password.is_some_and(|password| match request.session {
         SessionId::NONE => password == OSTLER_CLIENT,
-        _ => password.starts_with(&OSTLER_CLIENT[..TAG_BYTES]),
+        _ => is_ostler_secret(password),
     })
 }
 
@@ -151,8 +148,10 @@ impl Frontend {
             }
             return self.close(id, ConnectionEnd::LeaseOver);
         }
-        if let Some(Err(end)) = hello.map(|hello| self.accept_hello(id, hello, request.session)) {
-            return self.close(id, end);
+        match hello.map(|hello| self.accept_hello(id, (hello, Fence::find(payload)), request.session)) {
+            Some(Err(end @ ConnectionEnd::AuthFailed)) => return self.refuse_move(id, end),
+            Some(Err(end)) => return self.close(id, end),
+            Some(Ok(())) | None => {}
         }
         let connecting = |secret| Connecting {
             received: now,
@@ -174,7 +173,7 @@ impl Frontend {
             }
             let mut secret = (self.settings.generate_secret)();
             if is_ostler_client(&request) {
-                secret[..TAG_BYTES].copy_from_slice(&OSTLER_CLIENT[..TAG_BYTES]);
+                secret[..OSTLER_SECRET_PREFIX.len()].copy_from_slice(OSTLER_SECRET_PREFIX);
             }
             let is_random = !self.settings.migration.is_trial();
             self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
@@ -191,11 +190,14 @@ impl Frontend {
         };
         let checking = Checking { session: request.session, timeout_ms, connecting: connecting(secret) };
         let is_ahead = request.last_zxid_seen > state.last_zxid();
-        let is_unknown = |row| self.may_be_offered_elsewhere(request.session, row, &secret);
+        let is_unknown = |row: &Session| {
+            self.may_be_offered_elsewhere(request.session, row, &secret)
+                || self.connections[id].fenced_at().is_some_and(|generation| generation > row.generation)
+        };
         if (is_ahead || state.session(request.session).is_none_or(is_unknown))
             && !self.settings.lease.is_alone()
         {
-            // Another server may have just created the session, offered a secret, or shown the client a later state.
+            // Another server may have just created or attached the session, offered a secret, or shown the client a later state.
             self.connections[id].phase = Phase::Checking(Box::new(checking));
             return self.add_barrier(token);
         }
@@ -206,7 +208,7 @@ impl Frontend {
     pub(in crate::frontend) fn validate_reconnect(&mut self, id: ConnId, checking: Checking, state: &State) {
         let Checking { session, timeout_ms, mut connecting } = checking;
         let hash = hash_secret(&connecting.secret);
-        let row = state.session(session);
+        let (row, fenced_at) = (state.session(session), self.connections[id].fenced_at());
         match row.zip(row.and_then(|row| self.match_secret(row, &hash))) {
             // Check this before touching the session. Otherwise the retries of a client that cannot be served would
             // keep its session alive.
@@ -216,15 +218,21 @@ impl Frontend {
                 self.settings.recorder.client_ahead(session, row.generation, peer, timeout_ms, received);
                 self.close(id, ConnectionEnd::ClientAhead);
             }
+            Some(_)
+                if fenced_at.is_some_and(|generation| !state.has_only_moved_since(session, generation)) =>
+            {
+                self.refuse_move(id, ConnectionEnd::AttachLost);
+            }
             Some((row, presented)) => {
                 let is_trial = self.settings.migration.is_trial();
                 let derived = session_password(session);
                 let is_derived = connecting.secret == derived;
+                let unchanged = fenced_at.map_or(SecretChange::None, |_| SecretChange::Confirm(hash));
                 let secret = match presented {
                     PresentedSecret::New => SecretChange::Confirm(hash),
-                    PresentedSecret::Current if is_derived == is_trial => SecretChange::None,
+                    PresentedSecret::Current if is_derived == is_trial => unchanged,
                     PresentedSecret::Old if is_derived && is_trial && row.next_secret == NextSecret::Due => {
-                        SecretChange::None
+                        unchanged
                     }
                     PresentedSecret::Current | PresentedSecret::Old => {
                         let offered = if is_trial { derived } else { (self.settings.generate_secret)() };
@@ -309,7 +317,7 @@ impl Frontend {
         }
     }
 
-    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret, and a proxy's welcome, depend on the state after it.
+    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret depends on the state after it.
     pub(in crate::frontend) fn attach_accepted(
         &mut self,
         token: ConnToken,
@@ -322,7 +330,7 @@ impl Frontend {
             return;
         };
         if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none())
-            && !connection.is_proxied()
+            && connection.takes_early_response()
         {
             connection.is_attaching = true;
             self.ping_checks.has_attaching = true;
@@ -354,6 +362,8 @@ impl Frontend {
                 self.connections[id].generation, generation,
                 "an attach increments the generation"
             );
+            // A proxy waits for a progress notice.
+            self.flush(id);
         } else {
             self.establish(id, (session, generation), zxid, state, now);
         }

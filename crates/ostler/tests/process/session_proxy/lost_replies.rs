@@ -149,3 +149,19 @@ fn a_resumed_session_is_not_taken_back_by_its_older_connection() {
         create(&newer, "/kept").await;
     });
 }
+
+#[test]
+fn an_abandoned_proxy_does_not_apply_a_delete_after_its_client_has_resumed_elsewhere() {
+    let LossySetup { proxy, link, server, .. } = &LossySetup::start("", &[]);
+    block_on(async {
+        let (older, _) = proxy.connect().await;
+        create(&older, "/lock").await;
+        link.discard();
+        let (newer, _) = server.connect(40_000, Some(older.session().clone())).await;
+        let delete = older.start(&Request::Delete { path: "/lock".into(), version: -1 }).await;
+        link.cut();
+        assert!(delete.await.is_err());
+        assert!(newer.exists("/lock", false).await.unwrap().is_some());
+    });
+    wait_for("the count", || proxy.closes("superseded") == 1);
+}

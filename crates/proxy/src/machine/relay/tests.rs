@@ -1,7 +1,9 @@
 mod candidates;
+mod fences;
 mod limits;
 
 use ostler_types::{Generation, Xid};
+use ostler_wire::fence::Fenced;
 use ostler_wire::proxy::{Notice, ReplyWindow, Welcome};
 use ostler_wire::{
     ConnectRequest, ConnectResponse, OpCode, ReplyWriter, Request, RequestHeader, SetWatches, frame,
@@ -15,6 +17,12 @@ const NOW: MonoTime = MonoTime(1_000);
 
 /// Returns a relay whose session was established at [`NOW`], by a handshake that began at `opened`.
 fn established(opened: MonoTime) -> Relay {
+    let mut relay = greeted(opened);
+    connect(&mut relay, opened, NOW);
+    relay
+}
+
+fn greeted(opened: MonoTime) -> Relay {
     let (mut request, password) = (Vec::new(), Some(&[7; 16][..]));
     let (timeout_ms, read_only) = (TIMEOUT_MS, Some(false));
     let (last_zxid_seen, session) = (Zxid::ZERO, SessionId::NONE);
@@ -23,7 +31,6 @@ fn established(opened: MonoTime) -> Relay {
 
     let mut relay = Relay::new(RelayOptions::default(), opened);
     relay.client_sent(&request, opened);
-    connect(&mut relay, opened, NOW);
     relay
 }
 
@@ -36,14 +43,30 @@ fn connect(relay: &mut Relay, opened: MonoTime, now: MonoTime) {
 }
 
 fn welcome() -> Vec<u8> {
+    welcome_with(1, Some(Fenced { is_attaching: false }))
+}
+
+fn welcome_with(generation: u64, fenced: Option<Fenced>) -> Vec<u8> {
     let (mut response, password, timeout_ms, read_only) =
         (Vec::new(), Some(&[7; 16][..]), TIMEOUT_MS, Some(false));
     ConnectResponse { protocol_version: 0, timeout_ms, session: SessionId(9), password, read_only }
         .encode(&mut response);
-    Welcome { ensemble: 1, server: ServerId::from(1_u8), generation: Generation(1), max_frame: 1 << 20 }
-        .append_to(&mut response, 0);
+    Welcome {
+        ensemble: 1,
+        server: ServerId::from(1_u8),
+        generation: Generation(generation),
+        max_frame: 1 << 20,
+    }
+    .append_to(&mut response, 0);
     ReplyWindow(WINDOW).append_to(&mut response, 0);
+    fenced.inspect(|fenced| fenced.append_to(&mut response, 0));
     response
+}
+
+fn closing(reason: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Notice::Closing { reason: reason.into() }.encode(&mut bytes);
+    bytes
 }
 
 /// Passes requests to the relay in one piece.
@@ -134,8 +157,7 @@ fn a_client_with_a_full_queue_is_attached_only_while_it_sends() {
 
 #[test]
 fn an_abandoned_handshake_may_displace_the_session_once_and_long_after_its_timeout() {
-    let mut moved = Vec::new();
-    Notice::Closing { reason: "moved".into() }.encode(&mut moved);
+    let moved = closing("moved");
     let mut relay = established(NOW);
     relay.server_closed(NOW);
     relay.connecting(Some(0), NOW);

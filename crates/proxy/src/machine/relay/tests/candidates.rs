@@ -85,9 +85,7 @@ fn the_old_connection_serves_until_the_candidate_has_the_session() {
 #[test]
 fn the_candidate_takes_over_if_the_old_server_sees_its_attach_first() {
     let (mut relay, _) = attaching();
-    let mut moved = Vec::new();
-    Notice::Closing { reason: "moved".into() }.encode(&mut moved);
-    relay.server_sent(&moved, SILENT);
+    relay.server_sent(&closing("moved"), SILENT);
     assert!(relay.take_promotion() && relay.is_detached());
     relay.server_sent(&welcome(), SILENT);
     assert!(matches!(relay.link.phase, Phase::Resuming(_)));

@@ -1,6 +1,7 @@
 //! A model of the servers' side of a move, with one session and one znode. Every transaction writes that znode.
 
 use ostler_types::{ErrorCode, EventType, Generation, ServerId, SessionId, Stat, Xid, Zxid};
+use ostler_wire::fence::Fenced;
 use ostler_wire::proxy::{self, MoveReason, Notice, ReplyWindow, Traits, WatchModes, Welcome};
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{
@@ -111,6 +112,7 @@ impl Ensemble {
         if self.supports_proxy {
             Welcome { ensemble: ID, server, generation, max_frame: 1 << 20 }.append_to(out, start);
             ReplyWindow(64 << 10).append_to(out, start);
+            Fenced { is_attaching: false }.append_to(out, start);
         }
     }
 

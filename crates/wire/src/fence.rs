@@ -1,0 +1,53 @@
+//! Keeps a proxy from taking a session back from a later connection of its client (protocol, "Proxied connections").
+
+use ostler_types::{Generation, Zxid};
+
+use crate::proxy::{Hello, ReplyWindow, after_magic, extend_frame};
+
+/// The zxid of a ping reply that a proxy has not requested.
+pub const UNSOLICITED_ZXID: Zxid = Zxid(-1);
+
+/// Follows a [`Hello`]: the session may move only if no other connection has attached it since this generation, which was the
+/// proxy's. 0 sets no condition.
+///
+/// A proxy that sends it also accepts a response ahead of the attach, and ping replies that it has not requested.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fence(pub Generation);
+
+impl Fence {
+    /// Appends this to `frame`, which holds exactly one ConnectRequest that ends with a [`Hello`].
+    pub fn append_to(self, frame: &mut Vec<u8>) {
+        extend_frame(frame, 0, |writer| writer.long(self.0.0.cast_signed()));
+    }
+
+    /// Returns the extension in the payload of a ConnectRequest, if it has a valid one.
+    pub fn find(payload: &[u8]) -> Option<Fence> {
+        let (_, rest) = Hello::split(payload)?;
+        Some(Fence(Generation(after_magic(rest)?.long().ok()?.cast_unsigned())))
+    }
+
+    /// The generation, if there is a condition.
+    pub fn generation(self) -> Option<Generation> {
+        Some(self.0).filter(|generation| generation.0 > 0)
+    }
+}
+
+/// Follows a [`ReplyWindow`] if the server has checked a [`Fence`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fenced {
+    /// If set, the attach can still be lost. The progress notices have the position 0 until it is applied.
+    pub is_attaching: bool,
+}
+
+impl Fenced {
+    /// Appends this to the ConnectResponse that starts at `start` and ends with a [`ReplyWindow`].
+    pub fn append_to(self, out: &mut Vec<u8>, start: usize) {
+        extend_frame(out, start, |writer| writer.boolean(self.is_attaching));
+    }
+
+    /// Returns the extension in the payload of a ConnectResponse, if it has a valid one.
+    pub fn find(payload: &[u8]) -> Option<Fenced> {
+        let (_, rest) = ReplyWindow::split(payload)?;
+        Some(Fenced { is_attaching: after_magic(rest)?.boolean().ok()? })
+    }
+}

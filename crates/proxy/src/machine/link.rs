@@ -26,6 +26,8 @@ const MAX_FAILURES: u32 = 4;
 const SLOW: Millis = Millis(1_000);
 /// A client with a single address waits this long before it uses that address again.
 const RECONNECT_DELAY: Millis = Millis(1_100);
+/// A lost server is hidden for this long without evidence that the session is safe.
+const BLIND_MOVE: Millis = Millis(800);
 /// An abandoned handshake may still arrive for this long, whatever the session timeout. Linux retransmits the data of a
 /// closed socket for about 100 s.
 const HANDSHAKE_LIFETIME: Millis = Millis(120_000);
@@ -121,6 +123,9 @@ pub(super) struct Move {
     started: MonoTime,
     /// The time at which the client would abandon a direct connection.
     pub(super) give_up_at: MonoTime,
+    /// The time at which a connection first ended as a direct one would have, and not by this relay's own attach or timeout.
+    #[serde(default)]
+    lost_at: Option<MonoTime>,
     refusals: u32,
     /// The reason for giving up: the last refusal, if a server has accepted the session at all.
     failure: CloseReason,
@@ -215,7 +220,22 @@ impl Relay {
 
     /// Handles the end or failure of the server connection. All its input must have been passed to the relay.
     pub fn server_closed(&mut self, now: MonoTime) {
-        self.lose_server(MoveReason::ConnectionLost, now);
+        self.lose_connection(MoveReason::ConnectionLost, now);
+    }
+
+    /// Handles an end of the connection that a direct client would have noticed.
+    pub(super) fn lose_connection(&mut self, reason: MoveReason, now: MonoTime) {
+        self.lose_server(reason, now);
+        self.moving.iter_mut().for_each(|moving| moving.lost_at = moving.lost_at.or(Some(now)));
+    }
+
+    /// Reports that a quorum out of reach may be expiring the session. A client whose connection would have ended must learn that
+    /// soon. After mere silence, its own timeout applies.
+    pub fn cut_off(&mut self, now: MonoTime) {
+        let lost_at = self.moving.as_ref().and_then(|moving| moving.lost_at);
+        if self.is_detached() && lost_at.is_some_and(|at| now.since(at) >= BLIND_MOVE) {
+            self.close(CloseReason::CutOff);
+        }
     }
 
     /// Handles evidence that the server has failed. A working connection is left only for a [candidate](super::candidate).
@@ -299,6 +319,7 @@ impl Relay {
                     reason,
                     started,
                     give_up_at,
+                    lost_at: None,
                     refusals: 0,
                     failure: CloseReason::NoServer,
                     timeouts: 0,

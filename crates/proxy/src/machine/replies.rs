@@ -134,7 +134,8 @@ impl Relay {
             "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
             "attach_lost" => MoveReason::ConnectionLost,
             "moved" if self.is_candidate_attaching() || self.attempts.take_abandoned_handshake(now) => {
-                MoveReason::ConnectionLost
+                self.lose_server(MoveReason::ConnectionLost, now);
+                return Ok(());
             }
             _ => {
                 self.handle_frames(frames, now)?;
@@ -146,7 +147,7 @@ impl Relay {
                 });
             }
         };
-        self.lose_server(moves, now);
+        self.lose_connection(moves, now);
         Ok(())
     }
 

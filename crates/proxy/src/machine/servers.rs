@@ -132,6 +132,9 @@ pub struct Server {
     nearness: Nearness,
     /// Set from the end of the server's process, for as long as its host shows that no other has taken its place.
     has_exited: bool,
+    /// Set if a connection was refused since the last status. A load balancer accepts them, whatever has become of its server.
+    #[serde(default)]
+    has_refused: bool,
     /// Set if it has accepted a session since it stopped sending a status.
     has_relayed: bool,
     /// Number of this proxy's clients that use the address.
@@ -297,6 +300,7 @@ impl Servers {
                     round_trips: RoundTrips::default(),
                     nearness: Nearness::Near,
                     has_exited: false,
+                    has_refused: false,
                     has_relayed: false,
                     clients: 0,
                     since: MonoTime::ZERO,
@@ -387,7 +391,8 @@ impl Servers {
         if is_degraded(details) != is_degraded(server.details) {
             server.degraded_changed = Some(now);
         }
-        (server.details, server.has_exited, server.has_relayed) = (details, false, false);
+        (server.details, server.has_exited, server.has_refused, server.has_relayed) =
+            (details, false, false, false);
         if server.asked.is_some() {
             server.round_trips.record(now.since(server.sent), now);
         }
@@ -417,6 +422,7 @@ impl Servers {
             end == MonitorEnd::Closed && server.has_answered || server.address.ip().is_loopback();
         server.has_exited =
             end != MonitorEnd::Failed && (server.has_exited || has_seen_exit) && !server.has_relayed;
+        server.has_refused |= end == MonitorEnd::Refused;
         if is_unsupported {
             server.answered = now;
         } else {
@@ -429,9 +435,12 @@ impl Servers {
             RETRY.1
         };
         server.set_health(if is_unsupported { Health::Unsupported } else { Health::Unreachable }, now);
-        server.retry_at = now + (RETRY.0 * (1 << server.failures.min(8))).min(longest);
+        // The first attempt is made at once, to find the port closed even if the server restarts quickly.
+        if !server.has_answered {
+            server.retry_at = now + (RETRY.0 * (1 << server.failures.min(8))).min(longest);
+            server.failures += 1;
+        }
         (server.is_open, server.has_answered, server.asked) = (false, false, None);
-        server.failures += 1;
     }
 
     fn learn_members(&mut self, key: ServerKey) {

@@ -72,7 +72,10 @@ impl Servers {
         else {
             return false;
         };
-        let is_idle = |server: &&Server| server.health == Health::NotServing || server.has_exited;
+        let is_gone = |server: &Server| {
+            server.has_exited && (server.has_refused || server.health != Health::Unsupported)
+        };
+        let is_idle = |server: &&Server| server.health == Health::NotServing || is_gone(server);
         let is_voter = |server: &&Server| server.details.is_none_or(|details| details.is_voter);
         let idle: BTreeSet<_> = members().filter(is_idle).filter(is_voter).map(Server::id).collect();
         idle.len() < newest.voters().div_ceil(2) && members().all(|server| server.health != Health::Serving)

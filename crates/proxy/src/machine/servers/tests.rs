@@ -278,6 +278,9 @@ fn a_proxy_is_cut_off_unless_it_can_account_for_a_member_of_every_quorum() {
         (&[Reset, Refused], true),
         (&[Closed, Refused], false),
         (&[Closed, Refused, Closed], false),
+        (&[Closed, Closed], true),
+        (&[Closed, Reset], true),
+        (&[Closed, Reset, Refused], false),
         (&[Closed, Refused, Failed], true),
     ] {
         let mut world = World::new(&[1, 2, 3]);

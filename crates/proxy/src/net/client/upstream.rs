@@ -6,7 +6,7 @@ use ostler_types::time::MonoTime;
 use ostler_wire::proxy::MoveReason;
 
 use super::Client;
-use crate::machine::{CloseReason, Health, Purpose, ServerKey};
+use crate::machine::{CloseReason, Purpose, ServerKey};
 use crate::net::event_loop::{Context, Source};
 use crate::net::socket::Socket;
 
@@ -59,16 +59,9 @@ impl Client {
                 self.tried.push(key);
             }
         }
-        if self.relay.is_detached() && self.has_no_prospect(cx, now) && cx.servers.is_cut_off() {
-            self.relay.close(CloseReason::CutOff);
+        if self.relay.is_detached() && cx.servers.is_cut_off() {
+            self.relay.cut_off(now);
         }
-    }
-
-    /// Whether the client waits for a silent server, or for its next attempt. Other attempts run their course, because the monitors
-    /// may not know the server that they reach, such as behind a load balancer.
-    fn has_no_prospect(&self, cx: &Context, now: MonoTime) -> bool {
-        let server = self.server.as_ref().and_then(|&(key, _)| cx.servers.get(key));
-        server.map_or(!self.relay.wants_server(now), |server| server.health == Health::Silent)
     }
 
     /// Closes the candidate that the relay has given up, and opens the next.

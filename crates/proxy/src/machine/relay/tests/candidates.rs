@@ -124,3 +124,17 @@ fn a_request_that_cannot_be_repeated_waits_for_the_end_of_an_attach() {
     relay.candidate_sent(&welcome(), SILENT);
     assert_eq!((forwarded(&mut relay).1, relay.close_reason()), (vec![OpCode::Delete], None));
 }
+
+#[test]
+fn a_proxy_that_is_cut_off_closes_only_a_client_that_would_have_lost_its_connection() {
+    for (is_lost, later, is_closed) in [(true, 799, false), (true, 800, true), (false, 1_500, false)] {
+        let (mut relay, _) = attaching();
+        if is_lost {
+            relay.server_closed(SILENT);
+        } else {
+            relay.server_sent(&closing("moved"), SILENT);
+        }
+        relay.cut_off(SILENT + Millis(later));
+        assert_eq!(relay.close_reason(), is_closed.then_some(CloseReason::CutOff));
+    }
+}

@@ -1122,12 +1122,12 @@ impl Core {
         membership.server_of(node).or_else(of_link)
     }
 
-    /// Publishes to the frontends whether every server supports server ids outside 1 to 254, and raises the feature
+    /// Publishes to the frontends the oldest protocol version of the members, and raises the feature
     /// level if all servers support a higher one.
     fn compare_software(&mut self) {
         let Nodes { voters, learners } = &self.membership;
-        let mut linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));
-        self.settings.ensemble.set_any_id_known(linked.all(|link| link.version >= ANY_ID_VERSION));
+        let linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));
+        self.settings.ensemble.set_oldest_version(linked.map(|link| link.version).min());
         self.raise_feature_level();
     }
 }

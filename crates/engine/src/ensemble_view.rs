@@ -1,12 +1,13 @@
 //! Information about the ensemble that is not part of the replicated state.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use ostler_fairness::Sharing;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
+use crate::peer::ANY_ID_VERSION;
 use crate::service::{Degradation, ServiceView};
 
 /// The scheduling delay is a moving average over about this many samples.
@@ -18,7 +19,8 @@ const SAMPLE_LIMITS_US: (u64, u64) = (100_000, 400_000);
 #[derive(Debug, Default)]
 pub struct EnsembleView {
     sharing: Sharing,
-    lacks_any_id: AtomicBool,
+    /// The oldest protocol version among the other members that are known, or 0 if there is none.
+    oldest_version: AtomicU16,
     degradation: Mutex<Option<Degradation>>,
     service: Mutex<Arc<ServiceView>>,
     scheduling_delay_us: AtomicU64,
@@ -59,13 +61,18 @@ impl EnsembleView {
         *self.degradation.lock() = degradation;
     }
 
-    /// Whether every participating server is believed to support server ids outside 1 to 254.
-    pub(crate) fn is_any_id_known(&self) -> bool {
-        !self.lacks_any_id.load(Ordering::Relaxed)
+    /// Whether every member is believed to have this version of the peer protocol, or a later one.
+    pub(crate) fn supports(&self, version: u16) -> bool {
+        !(1..version).contains(&self.oldest_version.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn set_any_id_known(&self, is_known: bool) {
-        self.lacks_any_id.store(!is_known, Ordering::Relaxed);
+    /// Whether every member is believed to support server ids outside 1 to 254.
+    pub(crate) fn is_any_id_known(&self) -> bool {
+        self.supports(ANY_ID_VERSION)
+    }
+
+    pub(crate) fn set_oldest_version(&self, version: Option<u16>) {
+        self.oldest_version.store(version.unwrap_or(0), Ordering::Relaxed);
     }
 }
 
@@ -77,7 +84,7 @@ mod tests {
     fn any_server_id_is_allowed_until_an_older_server_is_seen() {
         let ensemble = EnsembleView::default();
         assert!(ensemble.is_any_id_known());
-        ensemble.set_any_id_known(false);
+        ensemble.set_oldest_version(Some(ANY_ID_VERSION - 1));
         assert!(!ensemble.is_any_id_known());
     }
 }

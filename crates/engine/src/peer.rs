@@ -16,6 +16,8 @@ use crate::silence::{DetachedSession, Silences, put_ms};
 pub const VERSION: u16 = 9;
 /// First version in which a leader announces the entries that a majority has received.
 pub(crate) const RECEIVED_VERSION: u16 = 9;
+/// First version of the servers that accept a proxy's bound login tickets.
+pub(crate) const BOUND_TICKETS_VERSION: u16 = 9;
 /// First version in which urgent frames overtake [bulk](is_bulk) ones.
 pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which followers send receipts for entries that are not durable yet.

@@ -1,6 +1,7 @@
 //! Server side of a SASL login, independent of the mechanism.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::digest_md5::{self, Nonce, server::Users};
 #[cfg(feature = "gssapi")]
@@ -58,7 +59,8 @@ enum Exchange {
     DigestMd5(digest_md5::server::Exchange),
     #[cfg(feature = "gssapi")]
     Gssapi(gssapi::server::Exchange),
-    Ended,
+    /// With the [lifetime](ServerSession::lifetime).
+    Ended(Option<Duration>),
 }
 
 impl Mechanism {
@@ -94,6 +96,16 @@ impl Mechanism {
             Kind::DigestMd5(_) => false,
             #[cfg(feature = "gssapi")]
             Kind::Gssapi(_) => true,
+        }
+    }
+
+    /// Returns a secret value that changes with a user's password, or `None` if the user cannot log in. It is empty for Kerberos.
+    #[doc(hidden)]
+    pub fn credential(&self, user: &str) -> Option<&[u8]> {
+        match &self.0 {
+            Kind::DigestMd5(users) => users.key(user).map(|key| &key[..]),
+            #[cfg(feature = "gssapi")]
+            Kind::Gssapi(_) => Some(&[]),
         }
     }
 
@@ -134,11 +146,21 @@ impl ServerSession {
             Exchange::DigestMd5(exchange) => exchange.step(token),
             #[cfg(feature = "gssapi")]
             Exchange::Gssapi(exchange) => exchange.step(token),
-            Exchange::Ended => Err(Failure::AfterEnd),
+            Exchange::Ended(_) => Err(Failure::AfterEnd),
         };
         if !matches!(step, Ok(Step::Continue(_))) {
-            self.0 = Exchange::Ended;
+            self.0 = Exchange::Ended(self.lifetime());
         }
         step.unwrap_or_else(Step::Failed)
+    }
+
+    /// The time for which the client's credentials were still valid at the end of the login, unless they do not expire.
+    pub fn lifetime(&self) -> Option<Duration> {
+        match &self.0 {
+            Exchange::DigestMd5(_) => None,
+            #[cfg(feature = "gssapi")]
+            Exchange::Gssapi(exchange) => Some(exchange.lifetime()),
+            Exchange::Ended(lifetime) => *lifetime,
+        }
     }
 }

@@ -48,6 +48,7 @@ impl Frontend {
         }
         self.notify_idle_connections(now);
         self.send_keepalives(now);
+        self.renew_tickets();
     }
 
     /// Follows a single read that was served in one step.

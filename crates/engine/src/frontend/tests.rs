@@ -27,7 +27,7 @@ const TIMEOUT_MS: u32 = 6_000;
 const LEASE_MS: Millis = Millis(2_000);
 /// The time after which a connection stops waiting for the renewal of its lease.
 const LEASE_END_MS: Millis = Millis(4_000);
-const S: SessionId = SessionId(0x0300_0001_0000_0001);
+pub(super) const S: SessionId = SessionId(0x0300_0001_0000_0001);
 
 struct Open;
 

@@ -108,8 +108,10 @@ impl Relay {
             frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return self.server_closed(now),
         };
         self.link.input.consume(frame::LENGTH_BYTES + payload.len());
-        if closing_reason(&payload).is_some() {
-            return self.refused(CloseReason::Superseded, now);
+        if let Some(reason) = closing_reason(&payload) {
+            let is_login = reason == "auth_failed";
+            return self
+                .refused(if is_login { CloseReason::LoginLost } else { CloseReason::Superseded }, now);
         }
         let response = ConnectResponse::decode(&payload).ok();
         let Some(response) = response.filter(|response| response.protocol_version != keeper::NOT_HERE) else {

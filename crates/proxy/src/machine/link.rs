@@ -344,7 +344,10 @@ impl Relay {
             (self.link, self.is_promoted) = (Link { heard: now, ..successor.link }, true);
             self.attempts.count += 1;
             // The old connection may have changed the traits or the login meanwhile.
-            if successor.sent != Some((self.traits, self.login.clone())) {
+            if !successor
+                .sent
+                .is_some_and(|(traits, login)| traits == self.traits && login.has_user_of(&self.login))
+            {
                 self.lose_server(reason, now);
             }
         }

@@ -71,6 +71,13 @@ pub(super) enum Login {
     Incomplete,
 }
 
+impl Login {
+    /// A connection logs in only once, so a later ticket is the renewal of an earlier one.
+    pub(super) fn has_user_of(&self, other: &Login) -> bool {
+        matches!((self, other), (Login::Complete(own), Login::Complete(other)) if own.is_empty() == other.is_empty())
+    }
+}
+
 /// One client connection, and the server connections that carry its session in turn.
 ///
 /// After any call, the caller must:

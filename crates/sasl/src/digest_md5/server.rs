@@ -39,6 +39,11 @@ impl Users {
         self.0.contains_key(name)
     }
 
+    /// Returns a hash of the user's password.
+    pub(crate) fn key(&self, name: &str) -> Option<&Key> {
+        self.0.get(name).map(|[key, _]| key)
+    }
+
     /// Whether there are no users.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -1,6 +1,7 @@
 //! Server side of GSSAPI.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use libgssapi::context::{SecurityContext, ServerCtx};
 use libgssapi::credential::{Cred, CredUsage};
@@ -100,6 +101,11 @@ impl Exchange {
                 Ok(Step::Done { token: None, user: self.user()? })
             }
         }
+    }
+
+    /// The time until the client's ticket expires.
+    pub(crate) fn lifetime(&self) -> Duration {
+        self.context.lifetime().unwrap_or_default()
     }
 
     fn offer(&mut self) -> Result<Step, Failure> {

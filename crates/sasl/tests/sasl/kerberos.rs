@@ -39,6 +39,8 @@ fn log_in(mut client: ClientSession, settings: &ServerSettings) -> Result<String
                 Step::Continue(token) => answer = token,
                 Step::Done { token, user } => {
                     assert_eq!(token, None);
+                    let hours = server.lifetime().map(|lifetime| lifetime.as_secs() / 3_600);
+                    assert!(matches!(hours, Some(1..=24)), "{hours:?}");
                     answer.clear();
                     logged_in = Some(user);
                 }

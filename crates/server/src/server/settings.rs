@@ -6,8 +6,9 @@ use std::sync::Arc;
 use ostler_config::{ServerConfig, Word};
 use ostler_datadir::recovery::RecoveryError;
 use ostler_engine::{
-    AuthSettings, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
-    FrontendSettings, PlacementSettings, ProxySupport, RecorderSettings, ReplicaSettings,
+    AuthSettings, Authenticator, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm,
+    ExpirySettings, FrontendSettings, Mac, PlacementSettings, ProxySupport, RecorderSettings,
+    ReplicaSettings,
 };
 use ostler_peers::SharedSecrets;
 use ostler_runtime::limits::memory::Sizes;
@@ -67,9 +68,19 @@ pub(super) fn proxy_support(identity: Identity, secrets: Option<SharedSecrets>) 
     // The cluster id seeds the log's checksums, so clients get only a hash of it.
     let hash = ostler_engine::hash_secret(&u128::from(identity.cluster_id).to_be_bytes());
     let ensemble = u64::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes")) | 1;
-    let authenticator =
-        secrets.map(|secrets| Box::new(move |message: &[u8]| secrets.authenticate(message)) as _);
-    ProxySupport::new(ensemble, authenticator)
+    ProxySupport::new(ensemble, secrets.map(|secrets| Box::new(TicketSecrets(secrets)) as _))
+}
+
+struct TicketSecrets(SharedSecrets);
+
+impl Authenticator for TicketSecrets {
+    fn macs(&self, message: &[u8]) -> Vec<Mac> {
+        self.0.authenticate(message)
+    }
+
+    fn wall_ms(&self) -> i64 {
+        ostler_platform::clock::wall_ms()
+    }
 }
 
 pub(super) fn auth_settings(config: &ostler_config::AuthConfig) -> AuthSettings {

@@ -6,6 +6,7 @@
 
 mod inquiry;
 mod replay;
+mod tickets;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,31 +18,27 @@ use ostler_types::{Generation, SessionId, WatcherKind, Zxid};
 use ostler_watches::Modes;
 use ostler_wire::fence::{Fence, Fenced};
 use ostler_wire::proxy::{
-    Hello, MAX_TICKET_BYTES, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits,
-    WatchModes, Welcome,
+    Hello, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits, WatchModes, Welcome,
 };
-use subtle::ConstantTimeEq as _;
 
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
 use crate::frontend::session::login::Login;
+use crate::peer::BOUND_TICKETS_VERSION;
 
 use replay::Replay;
+pub use tickets::{Authenticator, Mac};
+use tickets::{Grant, Tickets};
 
 /// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
 pub(in crate::frontend) const KEEPALIVE_INTERVAL: Millis = Millis(250);
-
-/// A message authentication code.
-pub type Mac = [u8; 32];
-/// Returns a message's MAC under each secret that the servers share, the preferred one first.
-pub type Authenticator = Box<dyn Fn(&[u8]) -> Vec<Mac> + Send + Sync>;
 
 /// The data that the frontends of one server share for proxies.
 #[derive(Default)]
 pub struct ProxySupport {
     ensemble: u64,
-    authenticator: Option<Authenticator>,
+    authenticator: Option<Box<dyn Authenticator>>,
     /// Number of connected sessions.
     sessions: AtomicUsize,
 }
@@ -49,29 +46,12 @@ pub struct ProxySupport {
 impl ProxySupport {
     /// `ensemble` identifies the ensemble to any client, and is not 0. Without an `authenticator`, a session that has logged in by
     /// SASL cannot be moved.
-    pub fn new(ensemble: u64, authenticator: Option<Authenticator>) -> Arc<ProxySupport> {
+    pub fn new(ensemble: u64, authenticator: Option<Box<dyn Authenticator>>) -> Arc<ProxySupport> {
         Arc::new(ProxySupport { ensemble, authenticator, sessions: AtomicUsize::new(0) })
     }
 
     pub fn ensemble(&self) -> u64 {
         self.ensemble
-    }
-
-    fn macs(&self, session: SessionId, user: &[u8]) -> Vec<Mac> {
-        let message = [b"ostler login ticket\0", &session.0.to_be_bytes()[..], user].concat();
-        self.authenticator.as_ref().map_or_else(Vec::new, |authenticator| authenticator(&message))
-    }
-
-    /// Returns a ticket that proves the login of `user` on `session`, and on no other session.
-    fn issue_ticket(&self, session: SessionId, user: &str) -> Option<Vec<u8>> {
-        let ticket = [&self.macs(session, user.as_bytes()).first()?[..], user.as_bytes()].concat();
-        (ticket.len() <= MAX_TICKET_BYTES).then_some(ticket)
-    }
-
-    fn verify_ticket<'t>(&self, session: SessionId, ticket: &'t [u8]) -> Option<&'t str> {
-        let (presented, user): (&Mac, _) = ticket.split_first_chunk()?;
-        let is_valid = self.macs(session, user).iter().any(|mac| mac.ct_eq(presented).into());
-        str::from_utf8(user).ok().filter(|_| is_valid)
     }
 }
 
@@ -84,6 +64,8 @@ pub(in crate::frontend) struct Proxies {
     /// Set if a connection may receive progress notices.
     has_connections: bool,
     keepalives_due: MonoTime,
+    /// Whether the tickets that this frontend has issued are unbound.
+    has_unbound_tickets: bool,
     /// The time and [`State::history_appended`] at the last notice to idle connections.
     last_notice: (MonoTime, u64),
 }
@@ -131,6 +113,8 @@ pub(in crate::frontend) struct Resumable {
     moved: Option<MoveReason>,
     /// `None` for a proxy of release 0.4 or older.
     fence: Option<Fence>,
+    /// The SASL login for which the proxy gets tickets.
+    grant: Option<Grant>,
     /// Set if frames were added since the last progress notice.
     owes_progress: bool,
     replay: Option<Replay>,
@@ -255,10 +239,12 @@ impl Frontend {
         }
         // After a restart, sessions may take all connections before the proxy polls.
         self.settings.admission.note_proxy(self.connections[id].peer.ip());
+        let mut grant = None;
         if !hello.ticket.is_empty() {
-            let user = self.proxies.support.verify_ticket(session, hello.ticket);
-            let identities = user.and_then(|user| self.login_identities(user));
+            grant = self.tickets(session).and_then(|tickets| tickets.verify(hello.ticket));
+            let identities = grant.as_ref().and_then(|grant| self.login_identities(&grant.user));
             if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
+                self.audit_login(id, "a proxy's login ticket is no longer valid");
                 return Err(ConnectionEnd::AuthFailed);
             }
             self.connections[id].login = Login::Restored;
@@ -269,8 +255,13 @@ impl Frontend {
         }
         connection.is_linearizable |= hello.traits.is_linearizable;
         connection.retains_outcomes = hello.traits.queries_outcomes;
-        connection.resumable =
-            Some(Box::new(Resumable { is_proxied: true, moved: hello.moved, fence, ..Resumable::default() }));
+        connection.resumable = Some(Box::new(Resumable {
+            is_proxied: true,
+            moved: hello.moved,
+            fence,
+            grant,
+            ..Resumable::default()
+        }));
         self.proxies.has_connections = true;
         Ok(())
     }
@@ -291,10 +282,12 @@ impl Frontend {
             if connection.fence().is_some() {
                 Fenced { is_attaching: connection.is_attaching }.append_to(connection.output.bytes(), start);
             }
+            self.send_ticket(id);
         }
     }
 
     /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
+    /// An older proxy takes that for an expired session. It closes its client at once, which can then log in again.
     pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd) {
         Notice::Closing { reason: ENDS[end_index(end)].into() }.encode(self.connections[id].output.bytes());
         self.close(id, end);
@@ -338,12 +331,45 @@ impl Frontend {
 
     /// Tells a proxy that a SASL exchange is complete. Without this notice it does not move the session.
     pub(in crate::frontend) fn report_login(&mut self, id: ConnId, user: Option<&str>) {
-        let connection = &mut self.connections[id];
-        if connection.is_proxied()
-            && let Some(ticket) = user
-                .map_or(Some(Vec::new()), |user| self.proxies.support.issue_ticket(connection.session, user))
-        {
-            connection.notify_proxy(&Notice::LoggedIn { ticket: &ticket });
+        let Some(user) = user else {
+            return self.connections[id].notify_proxy(&Notice::LoggedIn { ticket: &[] });
+        };
+        let Connection { session, login, .. } = &self.connections[id];
+        let lifetime = if let Login::InProgress(exchange) = login { exchange.lifetime() } else { None };
+        let grant = self.tickets(*session).map(|tickets| tickets.grant(user, lifetime));
+        if let Some(resumable) = self.connections[id].resumable.as_mut().filter(|it| it.is_proxied) {
+            resumable.grant = grant;
+            self.send_ticket(id);
+        }
+    }
+
+    fn tickets(&self, session: SessionId) -> Option<Tickets<'_>> {
+        let authenticator = self.proxies.support.authenticator.as_deref()?;
+        Some(Tickets { authenticator, mechanism: &self.settings.auth.sasl.as_ref()?.mechanism, session })
+    }
+
+    /// Returns whether the connection has a ticket.
+    fn send_ticket(&mut self, id: ConnId) -> bool {
+        let Connection { session, resumable, phase, .. } = &self.connections[id];
+        let grant = resumable
+            .as_ref()
+            .and_then(|it| it.grant.as_ref())
+            .filter(|_| matches!(phase, Phase::Established));
+        let ticket =
+            grant.and_then(|grant| self.tickets(*session)?.issue(grant, !self.proxies.has_unbound_tickets));
+        ticket.inspect(|ticket| self.connections[id].notify_proxy(&Notice::LoggedIn { ticket })).is_some()
+    }
+
+    /// Replaces all tickets when the first member of release 0.4 appears, or the last is upgraded.
+    #[inline]
+    pub(super) fn renew_tickets(&mut self) {
+        if self.settings.ensemble.supports(BOUND_TICKETS_VERSION) == self.proxies.has_unbound_tickets {
+            self.proxies.has_unbound_tickets ^= true;
+            for id in self.connection_ids() {
+                if self.send_ticket(id) {
+                    self.flush(id);
+                }
+            }
         }
     }
 
@@ -383,35 +409,5 @@ impl Frontend {
         status.encode(connection.output.bytes());
         details.append_to(connection.output.bytes(), start);
         self.flush(id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use sha2::Digest as _;
-
-    use super::*;
-
-    fn support(secrets: &'static [&str]) -> Arc<ProxySupport> {
-        let mac =
-            |secret: &str, message: &[u8]| sha2::Sha256::digest([secret.as_bytes(), message].concat()).into();
-        ProxySupport::new(
-            1,
-            Some(Box::new(move |message| secrets.iter().map(|secret| mac(secret, message)).collect())),
-        )
-    }
-
-    #[test]
-    fn a_ticket_is_valid_only_for_its_session_user_and_secret() {
-        let session = SessionId(7);
-        let ticket = support(&["old"]).issue_ticket(session, "bob").unwrap();
-        let rotated = support(&["new", "old"]);
-        assert_eq!(rotated.verify_ticket(session, &ticket), Some("bob"));
-        assert_eq!(rotated.verify_ticket(SessionId(8), &ticket), None);
-        assert_eq!(rotated.verify_ticket(session, &[&ticket[..32], b"root"].concat()), None);
-        assert_eq!(rotated.verify_ticket(session, &ticket[..31]), None);
-        assert_eq!(support(&["new"]).verify_ticket(session, &ticket), None);
-        assert_eq!(support(&[]).issue_ticket(session, "bob"), None);
-        assert_eq!(rotated.issue_ticket(session, &"x".repeat(MAX_TICKET_BYTES)), None);
     }
 }

@@ -117,7 +117,7 @@ fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_i
     for (request, mark_bytes) in [(write(), 0), (reconfig(254), 0), (reconfig(255), 1)] {
         let [among_old, among_new] = [false, true].map(|is_known| {
             let (mut frontend, _inbox, id) = with_session();
-            frontend.settings.ensemble.set_any_id_known(is_known);
+            frontend.settings.ensemble.set_oldest_version((!is_known).then_some(1));
             send(&mut frontend, id, &request, START);
             frontend.commands.len()
         });

@@ -35,7 +35,7 @@ fn addauth_is_repeated_for_its_own_session_only() {
 }
 
 #[test]
-fn a_sasl_login_survives_the_loss_of_its_server() {
+fn a_sasl_login_survives_the_loss_of_its_server_until_its_password_changes() {
     let dir = tempfile::tempdir().unwrap();
     let (users, secret) = (dir.path().join("users"), dir.path().join("secret"));
     fs::write(&users, r#"Server { DigestLoginModule required user_ann="hers"; };"#).unwrap();
@@ -52,9 +52,20 @@ fn a_sasl_login_survives_the_loss_of_its_server() {
         let stream = login.connect(&proxy.process.address.into()).await.unwrap();
         let (client, _) = Client::over(stream, &ConnectOptions::default()).await.unwrap();
         create_private(&client).await;
-        ensemble.kill(server_of(&client, &ensemble, &[1, 2, 3]));
+        let first = server_of(&client, &ensemble, &[1, 2, 3]);
+        ensemble.kill(first);
         client.get_data("/private", false).await.unwrap();
+
+        fs::write(&users, r#"Server { DigestLoginModule required user_ann="new"; };"#).unwrap();
+        ensemble.start(first);
+        for id in (1..=3).filter(|&id| id != first) {
+            proxy.wait_for_servers(3);
+            ensemble.kill(id);
+            ensemble.start(id);
+        }
+        assert!(client.get_data("/private", false).await.is_err());
     });
+    wait_for("the count", || proxy.closes("login_lost") == 1);
 }
 
 #[test]

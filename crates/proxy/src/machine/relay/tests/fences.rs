@@ -93,3 +93,12 @@ fn a_client_gets_ping_replies_for_as_long_as_its_move_waits_for_the_attach() {
         assert_eq!((told, relay.close_reason()), (expected, None));
     }
 }
+
+#[test]
+fn a_ticket_that_three_servers_refuse_ends_the_move() {
+    let mut relay = established(NOW);
+    for expected in [None, None, Some(CloseReason::LoginLost)] {
+        reconnect(&mut relay, &closing("auth_failed"));
+        assert_eq!(relay.close_reason(), expected);
+    }
+}

@@ -1,0 +1,183 @@
+//! Login tickets, with which a proxy restores the SASL user of a session on another server (protocol, "Proxied connections").
+//!
+//! A ticket is valid only while a new login would succeed: it is bound to the user's password, and ends with a Kerberos ticket.
+//! Release 0.4 knows only *unbound* tickets, so those are issued while a member runs it.
+
+use std::time::Duration;
+
+use ostler_sasl::Mechanism;
+use ostler_types::SessionId;
+use ostler_wire::proxy::MAX_TICKET_BYTES;
+use subtle::ConstantTimeEq as _;
+
+/// Follows the MAC of a bound ticket. No UTF-8 text, which follows it in an unbound one, starts with this byte.
+const BOUND: u8 = 0xff;
+/// The lifetime that is assumed for the Kerberos ticket behind an unbound ticket: the default of MIT Kerberos.
+const ASSUMED_LIFETIME: Duration = Duration::from_hours(24);
+
+/// A message authentication code.
+pub type Mac = [u8; 32];
+
+/// The means to issue and verify tickets.
+pub trait Authenticator: Send + Sync {
+    /// Returns a message's MAC under each secret that the servers share, the preferred one first.
+    fn macs(&self, message: &[u8]) -> Vec<Mac>;
+    /// Unix time in milliseconds.
+    fn wall_ms(&self) -> i64;
+}
+
+/// The login that a ticket proves.
+#[derive(Debug)]
+pub(super) struct Grant {
+    pub(super) user: Box<str>,
+    /// Unix time in milliseconds.
+    until_ms: i64,
+}
+
+/// The tickets of one session.
+pub(super) struct Tickets<'a> {
+    pub(super) authenticator: &'a dyn Authenticator,
+    pub(super) mechanism: &'a Mechanism,
+    pub(super) session: SessionId,
+}
+
+impl Tickets<'_> {
+    pub(super) fn grant(&self, user: &str, lifetime: Option<Duration>) -> Grant {
+        let lifetime_ms = lifetime.and_then(|lifetime| i64::try_from(lifetime.as_millis()).ok());
+        Grant {
+            user: user.into(),
+            until_ms: lifetime_ms.map_or(i64::MAX, |ms| self.authenticator.wall_ms().saturating_add(ms)),
+        }
+    }
+
+    pub(super) fn issue(&self, Grant { user, until_ms }: &Grant, is_bound: bool) -> Option<Vec<u8>> {
+        let binding = [&[BOUND][..], &until_ms.to_be_bytes()].concat();
+        let body = [if is_bound { &binding[..] } else { &[] }, user.as_bytes()].concat();
+        let ticket = [&self.macs(&body, self.mechanism.credential(user)?).first()?[..], &body].concat();
+        (ticket.len() <= MAX_TICKET_BYTES).then_some(ticket)
+    }
+
+    pub(super) fn verify(&self, ticket: &[u8]) -> Option<Grant> {
+        let (presented, body): (&Mac, _) = ticket.split_first_chunk()?;
+        let grant = if let [BOUND, rest @ ..] = body {
+            let (until_ms, user) = rest.split_first_chunk()?;
+            Grant { user: str::from_utf8(user).ok()?.into(), until_ms: i64::from_be_bytes(*until_ms) }
+        } else {
+            let user = str::from_utf8(body).ok()?;
+            self.grant(user, self.mechanism.credential(user)?.is_empty().then_some(ASSUMED_LIFETIME))
+        };
+        let macs = self.macs(body, self.mechanism.credential(&grant.user)?);
+        let is_authentic = macs.iter().any(|mac| mac.ct_eq(presented).into());
+        (is_authentic && self.authenticator.wall_ms() < grant.until_ms).then_some(grant)
+    }
+
+    fn macs(&self, body: &[u8], credential: &[u8]) -> Vec<Mac> {
+        // The marker also ends the user's name, so that no two tickets have the same message.
+        let secret =
+            if body.first() == Some(&BOUND) { [&[BOUND][..], credential].concat() } else { Vec::new() };
+        self.authenticator
+            .macs(&[b"ostler login ticket\0", &self.session.0.to_be_bytes()[..], body, &secret].concat())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_sasl::ServerSettings;
+    use ostler_sasl::jaas::JaasFile;
+    use sha2::Digest as _;
+
+    use super::*;
+    use crate::frontend::ProxySupport;
+    use crate::frontend::tests::{S, START, answers, with_session};
+
+    /// A server's secrets, clock and users, and a session.
+    #[derive(Clone, Copy)]
+    struct Server(&'static [&'static str], i64, &'static str, i64);
+
+    const ISSUER: Server = Server(&["old"], 1_000, r#"user_bob="his""#, 7);
+
+    impl Authenticator for Server {
+        fn macs(&self, message: &[u8]) -> Vec<Mac> {
+            self.0
+                .iter()
+                .map(|secret| sha2::Sha256::digest([secret.as_bytes(), message].concat()).into())
+                .collect()
+        }
+
+        fn wall_ms(&self) -> i64 {
+            self.1
+        }
+    }
+
+    impl Server {
+        fn with<T>(self, act: impl FnOnce(Tickets<'_>) -> T) -> T {
+            let text = format!(r#"Server {{ DigestLoginModule required user_root="his" {}; }};"#, self.2);
+            let file = JaasFile::parse(&text, &|_| None).unwrap();
+            let mechanism =
+                &Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap();
+            act(Tickets { authenticator: &self, mechanism, session: SessionId(self.3) })
+        }
+
+        fn issue(self, is_bound: bool) -> Option<Vec<u8>> {
+            self.with(|tickets| tickets.issue(&tickets.grant("bob", Some(Duration::from_secs(1))), is_bound))
+        }
+
+        fn accepts(self, ticket: &[u8]) -> bool {
+            self.with(|tickets| tickets.verify(ticket).is_some())
+        }
+    }
+
+    #[test]
+    fn a_ticket_is_valid_only_while_a_login_of_its_session_would_succeed() {
+        let Server(secrets, now, users, session) = ISSUER;
+        let tickets = [true, false].map(|is_bound| ISSUER.issue(is_bound).unwrap());
+        for (case, server, expected) in [
+            ("a rotation", Server(&["new", "old"], now + 999, users, session), [true, true]),
+            ("another secret", Server(&["new"], now, users, session), [false, false]),
+            ("another session", Server(secrets, now, users, 8), [false, false]),
+            ("a removed user", Server(secrets, now, "", session), [false, false]),
+            ("a new password", Server(secrets, now, r#"user_bob="new""#, session), [false, true]),
+            ("expiry", Server(secrets, now + 1_000, users, session), [false, true]),
+        ] {
+            assert_eq!(tickets.each_ref().map(|ticket| server.accepts(ticket)), expected, "{case}");
+        }
+        assert_eq!(Server(&[], now, users, session).issue(true), None);
+    }
+
+    #[test]
+    fn no_altered_ticket_is_valid() {
+        for ticket in [true, false].map(|is_bound| ISSUER.issue(is_bound).unwrap()) {
+            for at in 0..ticket.len() {
+                let mut flipped = ticket.clone();
+                flipped[at] ^= 1;
+                let (start, rest) = ticket.split_at(at);
+                assert!(!ISSUER.accepts(&flipped) && !ISSUER.accepts(start), "{at}");
+                assert!(!ISSUER.accepts(&[start, b"root"].concat()), "{at}");
+                assert!(at == 32 || !ISSUER.accepts(&[&ticket[..32], rest].concat()), "{at}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_proxy_gets_unbound_tickets_only_while_a_member_needs_them() {
+        let (frontend, _inbox, id) = with_session();
+        let mut frontend = frontend.with_proxy_support(ProxySupport::new(1, Some(Box::new(ISSUER))));
+        let mechanism = ISSUER.with(|tickets| tickets.mechanism.clone());
+        frontend.settings.auth.sasl =
+            Some(crate::SaslSettings { mechanism, super_users: Vec::new(), allows_failed_clients: false });
+        frontend.accept_hello(id, Default::default(), S).unwrap();
+        frontend.report_login(id, Some("bob"));
+        for (oldest, expected) in [(9, Some(true)), (9, None), (8, Some(false)), (8, None), (9, Some(true))] {
+            frontend.settings.ensemble.set_oldest_version(Some(oldest));
+            frontend.tick(START);
+            let logged_in = answers(&mut frontend, id).into_iter().find(|(kind, _)| *kind == 4);
+            assert_eq!(logged_in.map(|(_, body)| body[4 + size_of::<Mac>()] == BOUND), expected);
+        }
+    }
+
+    #[test]
+    fn an_unbound_ticket_has_the_format_of_release_0_4() {
+        let mac = ISSUER.macs(b"ostler login ticket\0\0\0\0\0\0\0\0\x07bob")[0];
+        assert_eq!(ISSUER.issue(false), Some([&mac[..], b"bob"].concat()));
+    }
+}

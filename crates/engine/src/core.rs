@@ -48,7 +48,7 @@ use crate::command::{CommandError, parse_membership_context};
 use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
-use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame, RECEIPTS_VERSION};
+use crate::peer::{FrameError, PeerFrame, RECEIPTS_VERSION};
 use crate::placement::{PlacementSettings, TransferReason};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
 use crate::stalls::StallDetector;

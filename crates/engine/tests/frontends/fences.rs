@@ -20,9 +20,9 @@ fn a_move_succeeds_exactly_if_all_later_attaches_were_fenced_moves() {
             let (hello, claimed) = if is_rival { (Hello::default(), 0) } else { (hello, 1) };
             let peer = greet(&mut world, Some(&session), hello, Some(Fence(Generation(claimed))));
             let is_refused = is_displaced && !is_rival;
-            assert_eq!(world.end_of(peer), is_refused.then_some(ConnectionEnd::AttachLost), "{rivals:b}");
+            assert_eq!(world.closed(peer), is_refused.then_some(ConnectionEnd::AttachLost), "{rivals:b}");
             (generation, is_displaced) = (generation + u64::from(!is_refused), is_displaced || is_rival);
-            assert_eq!(world.state().session(session.id).unwrap().generation, Generation(generation));
+            assert_eq!(world.state.read().session(session.id).unwrap().generation, Generation(generation));
         }
     }
 }
@@ -32,5 +32,5 @@ fn a_generation_that_the_session_has_not_reached_proves_nothing() {
     let mut world = World::new();
     let session = connect_proxy(&mut world, None, None);
     let peer = greet(&mut world, Some(&session), Hello::default(), Some(Fence(Generation(2))));
-    assert_eq!((world.end_of(peer), world.end_of(session.peer)), (Some(ConnectionEnd::AttachLost), None));
+    assert_eq!((world.closed(peer), world.closed(session.peer)), (Some(ConnectionEnd::AttachLost), None));
 }

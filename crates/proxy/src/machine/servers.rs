@@ -35,7 +35,7 @@ const RETRY: (Millis, Millis) = (Millis(250), Millis(1_000));
 /// The longest delay for a server without a status, which may log every attempt.
 const UNSUPPORTED_RETRY: Millis = Millis(30_000);
 /// Largest status frame: 254 members with names of the maximum length.
-const MAX_STATUS_BYTES: usize = 128 << 10;
+pub(crate) const MAX_STATUS_BYTES: usize = 128 << 10;
 
 /// A host name and port, from the command line or the membership.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]

@@ -29,7 +29,7 @@ use crate::Settings;
 use crate::metrics::Metrics;
 use event_loop::{EventLoop, Source};
 use port::Port;
-use reload::{Arrival, Rehearsal, Reloads, Signals};
+use reload::{Arrival, Probe, Rehearsal, Reloads, Signals};
 pub use reload::{ReloadRequest, RequestError, TRIAL_OPTION, hold_signals};
 
 /// After a reload, stores that the trial could read are tried this often and at this interval: they are being replaced.
@@ -47,6 +47,9 @@ pub enum StartError {
         "{0} is the proxy's own address; remedy: list the servers, or choose another address with --listen"
     )]
     OwnAddress(SocketAddr),
+    /// Only in the trial of a reload.
+    #[error("it reaches no server of the ensemble ({0})")]
+    NoServer(String),
     /// The operating system refused a thread or a descriptor.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
@@ -107,7 +110,13 @@ impl Proxy {
     /// See [`StartError`].
     pub fn rehearse(settings: Settings) -> Result<(), StartError> {
         let tls = load_stores(&settings)?;
-        let _proxy = Proxy::assemble(settings, tls, Some(Rehearsal::begin()?))?;
+        let probe = Probe::of_seeds(&settings.servers, tls.as_ref().map(|(config, _)| config.clone()));
+        let arrival = Rehearsal::begin()?;
+        let needs_server = arrival.needs_server();
+        let proxy = Proxy::assemble(settings, tls, Some(arrival))?;
+        if needs_server {
+            probe.confirm(proxy.event_loop.servers()).map_err(StartError::NoServer)?;
+        }
         Ok(Rehearsal::confirm()?)
     }
 

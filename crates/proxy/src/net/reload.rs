@@ -1,7 +1,7 @@
 //! Replaces the program of a running proxy, which keeps its process id, sockets and state (`docs/reference/proxy.md`, "Reload").
 //!
-//! 1. The [`launcher`] thread starts the new program as a child, the [`trial`], which checks its settings.
-//! 2. The event loop pauses. The trial restores a copy of the state without reading or writing a socket, confirms, and is killed.
+//! 1. The [`launcher`] thread starts the new program as a child, the [`trial`], which checks its settings and [`probe`]s the servers.
+//! 2. The event loop pauses. The trial restores a copy of the state without reading or writing its sockets, confirms, and is killed.
 //! 3. The process executes the new program, which finds the same [`parcel`] in place of its standard output.
 //!
 //! After any failure before the last step, the event loop continues.
@@ -12,6 +12,7 @@ mod departure;
 mod invocation;
 mod launcher;
 pub(super) mod parcel;
+mod probe;
 mod signals;
 mod system;
 mod trial;
@@ -32,6 +33,7 @@ pub(super) use departure::Reloads;
 pub(super) use invocation::program_path;
 pub(super) use launcher::Attempt;
 use parcel::Slot;
+pub(super) use probe::Probe;
 pub(super) use signals::Signals;
 pub use signals::hold_signals;
 pub use trial::TRIAL_OPTION;

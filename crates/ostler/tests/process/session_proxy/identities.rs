@@ -91,7 +91,22 @@ fn a_plaintext_client_moves_between_tls_ports_with_the_proxys_certificate() {
         create_private(&client).await;
         client.set_data("/private", &[7; 900_000], -1).await.unwrap();
         #[cfg(target_os = "linux")]
-        super::reloads::reload(&proxy);
+        {
+            let other = dir.path().join("other").to_str().unwrap().to_owned();
+            assert!(run(&["tls", "create", "zk", "--dir", &other]).status.success());
+            let (other, servers) =
+                (format!("{other}/clients/client/client.properties"), addresses[0].to_string());
+            let listen = proxy.process.address.to_string();
+            for (options, cause) in
+                [(&["--client-configuration", &other][..], "certificate"), (&[], "may require TLS")]
+            {
+                let arguments = [&["--listen", &listen, &servers], options].concat();
+                let error =
+                    super::reloads::try_reload(&proxy, crate::server::command(), &arguments).unwrap_err();
+                assert!(error.contains("reaches no server") && error.contains(cause), "{error}");
+            }
+            super::reloads::reload(&proxy);
+        }
         ensemble.kill(server_of(&client, &ensemble, &[1, 2, 3]));
         assert!(client.get_data("/private", false).await.unwrap().0 == Some(vec![7; 900_000]));
         assert_eq!(client.get_acl("/private").await.unwrap().0[0].id.scheme, "x509");

@@ -19,7 +19,11 @@ use crate::server::{Server, block_on, command, run, text, wait_for};
 const OSTLER: &str = env!("CARGO_BIN_EXE_ostler");
 
 /// Runs `ostler proxy --reload` as `command`. Returns its error message if it fails.
-fn try_reload(proxy: &SessionProxy, mut command: Command, arguments: &[&str]) -> Result<(), String> {
+pub(super) fn try_reload(
+    proxy: &SessionProxy,
+    mut command: Command,
+    arguments: &[&str],
+) -> Result<(), String> {
     command.args(["proxy", "--reload", &proxy.process.pid().to_string()]).args(arguments);
     loop {
         let output = command.output().unwrap();
@@ -105,6 +109,9 @@ fn a_failed_reload_names_its_cause_and_keeps_the_clients() {
         };
         fails(&["--no-discovery"], "<SERVERS>").await;
         fails(&["--listen", &listen, "--http", &servers, &servers], "cannot listen on").await;
+        let other_dir = tempfile::tempdir().unwrap();
+        let foreign = Server::start(other_dir.path(), "");
+        fails(&["--listen", &listen, &foreign.address.to_string()], "belongs to another ensemble").await;
         for (script, cause) in [
             (
                 "echo \"error: unexpected argument '$2' found\" >&2; exit 2",

@@ -56,6 +56,11 @@ impl Servers {
         self.ensemble.is_some() && (self.sessions > 0 || (self.is_confirmed || has_clients) && has_member)
     }
 
+    /// Whether a server of this ensemble could serve the proxy's clients.
+    pub fn may_use(&self, ensemble: u64) -> bool {
+        self.sessions == 0 || self.ensemble == Some(ensemble)
+    }
+
     /// Sets the number of this proxy's sessions.
     pub fn set_sessions(&mut self, sessions: usize) {
         self.sessions = sessions;

@@ -77,6 +77,11 @@ impl Client {
 }
 
 impl ClientState<Relay> {
+    /// Whether a session's server connection ends with the earlier program.
+    pub(in crate::net) fn loses_server(&self) -> bool {
+        self.server.is_none() && self.relay.server().is_some() && self.relay.close_reason().is_none()
+    }
+
     /// Lets the session outlast its process.
     pub(in crate::net) fn forget_process(&mut self) {
         if !matches!(self.process, ProcessState::NotSearched) {

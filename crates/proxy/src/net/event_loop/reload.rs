@@ -7,7 +7,7 @@ use ostler_types::time::{Millis, MonoTime};
 use serde::{Deserialize, Serialize};
 
 use super::{EventLoop, enqueue};
-use crate::machine::{Relay, Servers};
+use crate::machine::{Health, Relay, Servers};
 use crate::net::client::reload::ClientState;
 use crate::net::port::PortState;
 use crate::net::reload::parcel::{Incoming, Outgoing};
@@ -25,7 +25,19 @@ pub(in crate::net) struct LoopState<R = Relay, S = Servers> {
     clients: Vec<(ClientState<R>, bool)>,
 }
 
+impl LoopState {
+    /// Whether a program that reaches no server would be worse than the running one, or would cost a session its connection.
+    pub(in crate::net) fn needs_server(&self) -> bool {
+        self.servers.iter().any(|(_, server)| server.health == Health::Serving)
+            || self.clients.iter().any(|(client, _)| client.loses_server())
+    }
+}
+
 impl EventLoop {
+    pub(in crate::net) fn servers(&self) -> &Servers {
+        &self.cx.servers
+    }
+
     /// Continues a reload, if there is one. Does not return from a successful one.
     pub(super) fn advance_reload(&mut self, reloads: &mut Reloads, now: MonoTime) {
         let waiting = reloads.waiting.take().or_else(|| Some((reloads.attempts.try_recv().ok()?, now)));

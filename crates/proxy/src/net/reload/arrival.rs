@@ -57,6 +57,10 @@ impl Arrival {
         Ok((arrival, stdout))
     }
 
+    pub(in crate::net) fn needs_server(&self) -> bool {
+        self.event_loop.as_ref().is_some_and(LoopState::needs_server)
+    }
+
     pub(in crate::net) fn restore(&mut self, event_loop: &mut EventLoop) -> io::Result<()> {
         self.event_loop
             .take()

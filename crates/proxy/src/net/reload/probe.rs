@@ -1,0 +1,141 @@
+//! Lets a trial prove that its settings reach a server.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+use mio::{Events, Poll, Token};
+use ostler_platform::clock;
+use ostler_tls::rustls::ClientConfig;
+use ostler_types::time::Millis;
+use ostler_wire::frame;
+use ostler_wire::proxy::{STATUS_REQUEST, Status};
+
+use crate::machine::{MAX_STATUS_BYTES, Name, Servers};
+use crate::net::socket::{Input, Socket};
+
+/// Time for the listed servers. Clients are served meanwhile.
+const SEEDS_TIMEOUT: Millis = Millis(5_000);
+/// Time for the discovered members. Clients wait meanwhile, and the running proxy ends the trial after a second.
+const MEMBERS_TIMEOUT: Millis = Millis(600);
+
+/// The ensemble of the first server that has answered, or the last failure.
+pub(in crate::net) struct Probe {
+    tls: Option<Arc<ClientConfig>>,
+    result: Result<u64, String>,
+}
+
+impl Probe {
+    pub(in crate::net) fn of_seeds(seeds: &[Name], tls: Option<Arc<ClientConfig>>) -> Probe {
+        // A name that is slow to resolve must not use up the time of the others.
+        let (sender, results) = std::sync::mpsc::channel();
+        for name in seeds {
+            let (sender, name, tls) = (sender.clone(), name.clone(), tls.clone());
+            std::thread::spawn(move || {
+                let found =
+                    (&*name.host, name.port).to_socket_addrs().map_err(|error| format!("{name}: {error}"));
+                let ask_all = |found| {
+                    ask(Iterator::map(found, |address| (&name, address)), tls.as_ref(), SEEDS_TIMEOUT, |_| {
+                        true
+                    })
+                };
+                // The trial may have its answer already.
+                let _ = sender.send(found.and_then(ask_all));
+            });
+        }
+        drop(sender);
+        let (deadline, mut result) = (clock::now() + SEEDS_TIMEOUT, Err(NO_RESPONSE.to_owned()));
+        while result.is_err()
+            && let Ok(next) = results.recv_timeout(clock::until(deadline, clock::now()))
+        {
+            result = next;
+        }
+        Probe { tls, result }
+    }
+
+    /// Asks all known addresses, unless a listed server has proved usable.
+    pub(in crate::net) fn confirm(self, servers: &Servers) -> Result<(), String> {
+        if self.result.as_ref().is_ok_and(|&ensemble| servers.may_use(ensemble)) {
+            return Ok(());
+        }
+        let names = servers.names();
+        let known = servers
+            .iter()
+            .map(|(_, server)| (&server.name, server.address))
+            .filter(|(name, _)| names.contains(name));
+        let members = ask(known, self.tls.as_ref(), MEMBERS_TIMEOUT, |ensemble| servers.may_use(ensemble));
+        members.map(drop).map_err(|_| self.result.err().unwrap_or_else(|| FOREIGN.to_owned()))
+    }
+}
+
+const NO_RESPONSE: &str = "no response in time";
+const FOREIGN: &str = "a listed server belongs to another ensemble";
+
+/// Requests the status from all addresses at once. Returns the first acceptable ensemble, or the last failure.
+fn ask<'a>(
+    addresses: impl Iterator<Item = (&'a Name, SocketAddr)>,
+    tls: Option<&Arc<ClientConfig>>,
+    timeout: Millis,
+    accepts: impl Fn(u64) -> bool,
+) -> Result<u64, String> {
+    let (deadline, mut failure) = (clock::now() + timeout, NO_RESPONSE.to_owned());
+    let (mut poll, mut events) = (Poll::new().map_err(|error| error.to_string())?, Events::with_capacity(16));
+    let mut requests = slab::Slab::new();
+    for (name, address) in addresses {
+        match Socket::connect((&name.host, address), tls, poll.registry(), Token(requests.vacant_key())) {
+            Ok(socket) => {
+                _ = requests.insert((name, Request { socket, unsent: STATUS_REQUEST, input: Vec::new() }))
+            }
+            Err(error) => failure = format!("{name}: {error}"),
+        }
+    }
+    while !requests.is_empty() && clock::now() < deadline {
+        // After an error there are no events.
+        let _ = poll.poll(&mut events, Some(clock::until(deadline, clock::now())));
+        for event in &events {
+            let Some((name, request)) = requests.get_mut(event.token().0) else { continue };
+            request.socket.note(event);
+            match request.advance() {
+                Ok(None) => continue,
+                Ok(Some(status)) if accepts(status.ensemble) => return Ok(status.ensemble),
+                Ok(Some(_)) => failure = FOREIGN.to_owned(),
+                Err(cause) => failure = format!("{name}: {cause}"),
+            }
+            requests.remove(event.token().0);
+        }
+    }
+    Err(failure)
+}
+
+struct Request {
+    socket: Socket,
+    unsent: &'static [u8],
+    input: Vec<u8>,
+}
+
+impl Request {
+    fn advance(&mut self) -> Result<Option<Status>, String> {
+        let no_status = || "it sends no status, and may require TLS (--client-configuration)".to_owned();
+        let mut buffer = [0; 4 << 10];
+        loop {
+            let input = self.socket.read(&mut buffer);
+            // The read may have advanced a TLS handshake.
+            self.unsent = &self.unsent[self.socket.write(self.unsent)..];
+            match input {
+                Input::Bytes(count) => self.input.extend_from_slice(&buffer[..count]),
+                Input::Blocked if self.socket.is_readable() => {}
+                Input::Blocked => return Ok(None),
+                Input::Ended(Some(error)) if error.kind() != std::io::ErrorKind::ConnectionReset => {
+                    return Err(error.to_string());
+                }
+                Input::Ended(_) => return Err(no_status()),
+            }
+            match frame::scan(&self.input, MAX_STATUS_BYTES) {
+                frame::Scan::NeedMore(_) => {}
+                frame::Scan::Frame(payload) => {
+                    return Status::decode(&self.input[payload]).map(Some).map_err(|_| no_status());
+                }
+                frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => return Err(no_status()),
+            }
+        }
+    }
+}

@@ -43,6 +43,7 @@ impl World {
         if let Some(end) = end.filter(|_| self.sockets[socket].closing.is_none()) {
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             self.sockets[socket].closing = Some((self.now, steady_since));
+            self.sockets[socket].is_displaced = end == ConnectionEnd::Moved;
             let server = self.sockets[socket].server;
             let has_disk_fault = self.may_refuse_entries(server);
             self.promises.diagnosis.server_closes(socket, end, has_disk_fault, self.now);

@@ -202,6 +202,7 @@ pub const BUGS: &[Bug] = &[
     bug_of_proxies(Planted::AppliedWriteResent, Promise::ExactlyOnce),
     bug_of_proxies(Planted::IdentitiesNotRestored, Promise::Access),
     bug_of_proxies(Planted::SilentClientAttached, Promise::ProxySilence),
+    bug_of_proxies(Planted::MoveNotFenced, Promise::Moved),
     bug_of_proxies(Planted::RecursiveWatchNotReplayed, Promise::Watches),
     bug_of_proxies(Planted::WriteNotPinned, Promise::ProxyMoves),
     bug_of_floods(Planted::NoWindow),

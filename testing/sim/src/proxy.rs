@@ -4,8 +4,11 @@
 mod faults;
 mod justification;
 
+use std::ops::Range;
+
 use ostler_proxy::machine::{CloseReason, Event as RelayEvent, Relay, RelayOptions};
 use ostler_types::time::MonoTime;
+use ostler_wire::fence::Fenced;
 use ostler_wire::proxy::{MoveReason, Welcome};
 use ostler_wire::{frame, inquiry};
 
@@ -16,6 +19,8 @@ use crate::world::{Event, World};
 
 /// Longest interval between two iterations of a proxy.
 const POLL_US: Micros = 100_000;
+/// Longest time until the connection of an abandoned proxy fails.
+const ABANDONED_US: Micros = 1_000_000;
 /// Times within which a proxy notices that a server does not respond. With the last, only the relay's own timeouts apply.
 const DETECTION_US: [Micros; 4] = [300_000, 1_000_000, 1_000_000, Micros::MAX];
 
@@ -23,6 +28,8 @@ const DETECTION_US: [Micros; 4] = [300_000, 1_000_000, 1_000_000, Micros::MAX];
 pub(crate) struct Proxy {
     relay: Relay,
     client: usize,
+    /// Which of its client's two proxies has the connection, as behind a load balancer.
+    is_second: bool,
     opened: Micros,
     is_closed: bool,
     /// Number of the current timer event, and its time.
@@ -44,6 +51,12 @@ pub(crate) struct Proxy {
     moving: Option<justification::Move>,
     /// Number of server connections that have ended without the relay's decision.
     losses: usize,
+    /// Whether a direct client would have noticed the end of one since the session was last served.
+    has_lost_connection: bool,
+    /// While the client's own resume is answered but not confirmed, the input that does not form a frame yet.
+    unconfirmed_input: Option<Vec<u8>>,
+    /// The period in which the polls suggest a partition.
+    cut_off: Range<Micros>,
 }
 
 /// A proxy's connection to a server.
@@ -80,6 +93,7 @@ impl World {
             // The checkers compare `/zookeeper/config` with the model.
             relay: Relay::new(RelayOptions { hides_servers: false }, self.proxy_clock()),
             client,
+            is_second: self.random.chance(50),
             opened: self.now,
             is_closed: false,
             turn: (0, Micros::MAX),
@@ -94,6 +108,9 @@ impl World {
             next_fault: self.next_proxy_fault(),
             moving: None,
             losses: 0,
+            has_lost_connection: false,
+            unconfirmed_input: None,
+            cut_off: 0..0,
         };
         self.proxies.insert(local, proxy);
         local
@@ -147,14 +164,20 @@ impl World {
         let is_candidate = proxy.is_candidate(socket);
         let receiver = if is_candidate { &mut proxy.candidate } else { &mut proxy.upstream };
         let Some(upstream) = receiver.as_mut().filter(|it| it.fails_at.is_none()) else { return };
+        proxy.unconfirmed_input.iter_mut().for_each(|input| input.extend_from_slice(bytes));
         if let Some(handshake) = &mut upstream.handshake {
             handshake.extend_from_slice(bytes);
             let response = handshake.strip_prefix(inquiry::CONFIRMED).unwrap_or(handshake);
             if let frame::Scan::Frame(payload) = frame::scan(response, usize::MAX) {
+                let is_early = Fenced::find(&response[payload.clone()]).is_some_and(|it| it.is_attaching);
+                if is_early && proxy.relay.session().is_none() {
+                    proxy.unconfirmed_input = Some(response[payload.end..].to_vec());
+                }
                 let generation = Welcome::find(&response[payload]).map(|it| it.generation.0 as usize);
                 (proxy.generation, upstream.handshake) = (generation.or(proxy.generation), None);
             }
         }
+        proxy.unconfirmed_input.take_if(justification::takes_confirmation);
         let was_attaching = proxy.relay.is_candidate_attaching();
         if is_candidate {
             proxy.relay.candidate_sent(bytes, now);
@@ -180,7 +203,7 @@ impl World {
         if proxy.is_candidate(socket) {
             proxy.relay.candidate_closed(now);
         } else {
-            proxy.losses += 1;
+            (proxy.losses, proxy.has_lost_connection) = (proxy.losses + 1, true);
             proxy.moving.iter_mut().for_each(justification::Move::interrupt);
             proxy.relay.server_closed(now);
         }
@@ -243,6 +266,9 @@ impl World {
         self.report_relay_events(local);
         self.replace_upstream(local);
         self.replace_candidate(local);
+        if self.proxies[&local].cut_off.contains(&at) {
+            self.proxy(local).relay.cut_off(now);
+        }
         self.write_proxy_output(local);
         self.track_move(local);
 
@@ -280,13 +306,19 @@ impl World {
         let client = self.proxies[&local].client;
         while let Some(event) = self.proxy(local).relay.next_event() {
             let proxy = self.proxy(local);
-            (proxy.tried, proxy.moving) = (0, None);
+            (proxy.tried, proxy.moving, proxy.has_lost_connection) = (0, None, false);
+            let is_second = proxy.is_second;
             match event {
                 RelayEvent::Established { session, .. } => {
-                    // A proxy closes a session's older connections, as a server does. They would otherwise take the session back.
                     let others = self.proxies.iter_mut().filter(|(other, _)| **other < local);
                     for (_, older) in others.filter(|(_, it)| it.relay.session() == Some(session)) {
-                        older.relay.close(CloseReason::Superseded);
+                        if older.is_second == is_second {
+                            // A proxy closes a session's older connections, as a server does.
+                            older.relay.close(CloseReason::Superseded);
+                        } else if let Some(upstream) = &mut older.upstream {
+                            // The other proxy does not learn why its connection ends, and tries to move the session.
+                            upstream.fails_at.get_or_insert(self.now + self.random.below(ABANDONED_US));
+                        }
                     }
                 }
                 RelayEvent::Moved { from, to, reason, pause, reads, writes } => {
@@ -306,6 +338,8 @@ impl World {
         let client = proxy.client;
         if let Some(Upstream { socket, is_parked, .. }) = proxy.upstream.take() {
             self.note(format_args!("the proxy of c{client} leaves s{}", self.sockets[socket].server + 1));
+            let is_lost = self.sockets[socket].closing.is_some() && !self.sockets[socket].is_displaced;
+            self.proxy(local).has_lost_connection |= is_lost;
             self.begin_move(local, self.sockets[socket].server);
             self.close_upstream(socket, is_parked);
         }

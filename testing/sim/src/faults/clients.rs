@@ -74,7 +74,18 @@ impl World {
 
     pub(super) fn inject_client_block(&mut self) -> bool {
         let Some(client) = self.some_client() else { return false };
-        let (server, length) = (self.some_server(), self.faults.length());
+        if self.options.is_proxied && self.program_of(client).is_none() && self.faults.chance(50) {
+            let length = self.faults.between(0, self.clients[client].timeout_us());
+            (0..self.servers.len()).for_each(|server| self.block_client(client, server, length));
+            self.black_out_proxies(client, self.now + length);
+        } else {
+            let (server, length) = (self.some_server(), self.faults.length());
+            self.block_client(client, server, length);
+        }
+        true
+    }
+
+    fn block_client(&mut self, client: usize, server: usize, length: Micros) {
         let until = self.now + length;
         self.note(format_args!("nothing between c{client} and s{} for {} ms", server + 1, length / 1_000));
         self.faults.cuts.insert((client, server), until);
@@ -87,7 +98,6 @@ impl World {
                 socket.blocked_until = until;
             }
         }
-        true
     }
 
     pub(super) fn inject_client_reset(&mut self) -> bool {

@@ -86,6 +86,8 @@ pub(crate) struct Socket {
     pub(crate) loses_next_answer: bool,
     /// The time at which the server decided to close the connection, and the time since which the ensemble was steady then.
     pub(crate) closing: Option<(Micros, Option<Micros>)>,
+    /// Set if the reason for that decision was a later attach.
+    pub(crate) is_displaced: bool,
     /// The time at which the first bytes reached the server's machine.
     pub(crate) first_arrival: Option<Micros>,
     /// Set once the server has sent anything.
@@ -185,6 +187,7 @@ impl World {
             resets_soon: false,
             loses_next_answer: false,
             closing: None,
+            is_displaced: false,
             first_arrival: None,
             is_answered: false,
             timeout_ms: None,

@@ -109,6 +109,8 @@ pub enum Planted {
     IdentitiesNotRestored,
     /// A proxy attaches the session of a client that may be frozen.
     SilentClientAttached,
+    /// A proxy takes a session back from a later connection.
+    MoveNotFenced,
     /// A replay omits the events below a recursive watch.
     RecursiveWatchNotReplayed,
     /// Servers do not keep the state before a write that follows an unanswered read.

@@ -12,8 +12,18 @@ const ONE_WAY_US: [Micros; 4] = [3_000, 30_000, 300_000, 3_000_000];
 const ALLOWANCES: [usize; 3] = [0, 8 << 10, 1 << 20];
 /// Upper bounds for the lifetime of a connection that fails during a move. A handshake and a replay take a few milliseconds.
 const INTERRUPTION_US: [Micros; 2] = [3_000, 20_000];
+/// A proxy's polls count as unanswered after the first time, and are repeated within the second.
+const POLL_DELAYS_US: (Micros, Micros) = (800_000, 3_000_000);
 
 impl World {
+    /// Lets the polls of a client's proxies go unanswered for a blackout that lasts until this time.
+    pub(crate) fn black_out_proxies(&mut self, client: usize, until: Micros) {
+        let cut_off = self.now + POLL_DELAYS_US.0..until + self.random.below(POLL_DELAYS_US.1);
+        for proxy in self.proxies.values_mut().filter(|proxy| proxy.client == client) {
+            proxy.cut_off = cut_off.clone();
+        }
+    }
+
     pub(super) fn next_proxy_fault(&mut self) -> Micros {
         self.now + self.random.between(PAUSE_US.0, PAUSE_US.1)
     }

@@ -19,9 +19,8 @@ const MAX_GROWTH: u64 = 4;
 /// Queue of rounds that are not durable yet. All queued rounds share one write and one fsync.
 #[derive(Default)]
 pub struct AppendQueue {
-    /// The rounds, oldest first, and for each its number and the frames that wait for it.
-    batches: VecDeque<Batch>,
-    waiting: VecDeque<DurableRounds>,
+    /// The rounds, oldest first: what each writes, and what waits for that.
+    rounds: VecDeque<(Batch, DurableRounds)>,
     /// Number of rounds in the next write, or 0 until they are selected. They remain while the disk is full.
     selected: usize,
     /// Bytes of entries in the last write that was selected.
@@ -39,29 +38,32 @@ pub struct DurableRounds {
 impl AppendQueue {
     /// Queues a round. Rounds must be pushed in order.
     pub fn push(&mut self, mut round: Persist) {
-        self.waiting
-            .push_back(DurableRounds { number: round.number, frames: std::mem::take(&mut round.then_send) });
-        self.batches.push_back(to_batch(round));
+        let waiting = DurableRounds { number: round.number, frames: std::mem::take(&mut round.then_send) };
+        self.rounds.push_back((to_batch(round), waiting));
     }
 
     /// Whether nothing is left to write.
     pub fn is_drained(&self) -> bool {
-        self.batches.is_empty()
+        self.rounds.is_empty()
     }
 
     /// Selects the batches of the next write, unless already selected, and returns them. Later rounds wait for the
     /// following write.
-    pub fn next_batches(&mut self) -> &[Batch] {
+    pub fn next_batches(&mut self) -> impl ExactSizeIterator<Item = &Batch> {
+        self.select();
+        self.rounds.range(..self.selected).map(|(batch, _)| batch)
+    }
+
+    fn select(&mut self) {
         if self.selected == 0 {
             self.bytes = 0;
             while self.bytes < scaled(APPEND_BYTES.0).max(self.limit)
-                && let Some(batch) = self.batches.get(self.selected)
+                && let Some((batch, _)) = self.rounds.get(self.selected)
             {
                 self.bytes += batch.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
                 self.selected += 1;
             }
         }
-        &self.batches.make_contiguous()[..self.selected]
     }
 
     /// Writes the batches selected by [`next_batches`](Self::next_batches), with at most one fsync. Returns `None` if the queue was
@@ -73,22 +75,21 @@ impl AppendQueue {
         if self.is_drained() {
             return Ok(None);
         }
-        // A part of a large write may fit, and let a snapshot free more space.
-        log.append(self.next_batches()).inspect_err(|_| {
+        self.select();
+        let (batches, waiting): (Vec<_>, Vec<_>) = self.rounds.drain(..self.selected).unzip();
+        if let Err(error) = log.append(&batches) {
+            batches.into_iter().zip(waiting).rev().for_each(|round| self.rounds.push_front(round));
+            // A part of a large write may fit, and let a snapshot free more space.
             if std::mem::take(&mut self.limit) > scaled(APPEND_BYTES.0) {
                 self.selected = 0;
             }
-        })?;
-        Ok(self.pop_selected())
-    }
-
-    fn pop_selected(&mut self) -> Option<DurableRounds> {
-        let count = std::mem::take(&mut self.selected);
-        self.batches.drain(..count);
-        self.waiting.drain(..count).reduce(|mut all, mut next| {
+            return Err(error);
+        }
+        self.selected = 0;
+        Ok(waiting.into_iter().reduce(|mut all, mut next| {
             all.frames.append(&mut next.frames);
             DurableRounds { number: next.number, ..all }
-        })
+        }))
     }
 
     /// Records the duration of the last write. If that is mostly the latency of the fsync, the writes of a backlog grow quickly.
@@ -238,9 +239,10 @@ mod tests {
     /// Returns the durations of the writes of a backlog of 200 MiB, on a disk that has this latency and bandwidth.
     fn drain(latency_ms: u64, mib_per_second: u64) -> Vec<u64> {
         let (mut rounds, mut durations) = (backlog(200), Vec::new());
-        while let mib @ 1.. = rounds.next_batches().len() as u64 {
+        while !rounds.is_drained() {
+            let mib = rounds.next_batches().len() as u64;
             let took_ms = latency_ms + mib * 1_000 / mib_per_second;
-            drop(rounds.pop_selected());
+            rounds.rounds.drain(..std::mem::take(&mut rounds.selected));
             rounds.synced(Millis(took_ms));
             durations.push(took_ms);
         }

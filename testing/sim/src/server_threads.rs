@@ -451,7 +451,7 @@ impl World {
             return;
         }
         process.is_writing = true;
-        let needs_sync = process.rounds.next_batches().iter().any(|batch| batch.must_sync);
+        let needs_sync = process.rounds.next_batches().any(|batch| batch.must_sync);
         let usual = self.options.scenario.sync_us();
         // With scaled thresholds each write of a flood may need an fsync of its own, while the leader's window still holds hundreds.
         let longest = if self.options.is_tight && self.promises.fairness.has_backlog() { 200 } else { 3_000 };
@@ -475,10 +475,10 @@ impl World {
         let Server { disk, process, .. } = &mut self.servers[server];
         let process = process.as_mut().expect("the process is running");
         let votes: Vec<HardState> =
-            process.rounds.next_batches().iter().filter_map(|batch| batch.hard_state).collect();
+            process.rounds.next_batches().filter_map(|batch| batch.hard_state).collect();
         // The first round after a start, and a round that continues from a snapshot.
         let is_special = !std::mem::replace(&mut process.has_written, true)
-            || process.rounds.next_batches().iter().any(|batch| batch.log_start.is_some());
+            || process.rounds.next_batches().any(|batch| batch.log_start.is_some());
         let durable = match process.rounds.write(&mut process.log) {
             Ok(durable) => durable.expect("there was something to do"),
             // The log of a dead process returns this error too.

@@ -297,7 +297,7 @@ impl Writer {
         if self.rounds.is_drained() {
             return WriteOutcome::Nothing;
         }
-        let entries = self.rounds.next_batches().iter().flat_map(|batch| &batch.entries);
+        let entries = self.rounds.next_batches().flat_map(|batch| &batch.entries);
         let is_bulk = entries.map(|entry| entry.data.len()).sum::<usize>() > BULK_BYTES;
         let syncs = self.log.syncs();
         let started = Instant::now();

@@ -100,7 +100,7 @@ impl World {
             return false;
         }
         let Server { disk, process: Some(process), .. } = &mut self.servers[server] else { return false };
-        let entries = process.rounds.next_batches().iter().flat_map(|batch| &batch.entries);
+        let entries = process.rounds.next_batches().flat_map(|batch| &batch.entries);
         let changes = entries.filter(|entry| entry.kind == EntryKind::Membership as u8);
         let changes: Vec<u64> = changes.map(|entry| entry.index).collect();
         if changes.is_empty() {

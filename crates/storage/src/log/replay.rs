@@ -13,7 +13,7 @@ use super::record::{self, ChecksumSeed, Payload, Slot};
 use super::segment::{self, HeaderSlot, MAX_SEGMENT_FILE, SEGMENT_HEADER, SEGMENT_STEP, SegmentHeader};
 use super::{Entry, HardState, TornTail};
 use crate::Identity;
-use crate::disk::{Disk, OpenMode, read_full};
+use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, IoContext, OpenError};
 
 /// Bytes of a segment that are read at a time.
@@ -138,8 +138,13 @@ fn read_all(scanner: &mut Scanner<'_, '_>, disk: &dyn Disk) -> Result<Option<Spa
     let (mut spare, mut buffer) = (None, Vec::new());
     for &seq in chain {
         let path = segment::path(dir, seq, "wal");
-        let bytes = read_file(disk, &path, std::mem::take(&mut buffer))?;
-        match scanner.header(seq, &path, &bytes)? {
+        let (file, len) = open_file(disk, &path)?;
+        // The previous segment needs only this header, and is released before the rest is read.
+        let mut bytes = read_file(&*file, &path, len.min(SEGMENT_HEADER as u64), Vec::new())?;
+        if !matches!(SegmentHeader::read(&bytes), HeaderSlot::Whole(_)) {
+            bytes = read_file(&*file, &path, len, Vec::new())?;
+        }
+        match scanner.header(seq, &path, &bytes, len)? {
             Some(header) => {
                 match pending.take() {
                     Some((previous, content)) => {
@@ -148,8 +153,11 @@ fn read_all(scanner: &mut Scanner<'_, '_>, disk: &dyn Disk) -> Result<Option<Spa
                     }
                     None => scanner.begin(&header),
                 }
+                let content = read_file(&*file, &path, len, std::mem::take(&mut buffer))?;
+                // A running server may have recycled the file meanwhile.
+                check_length(&header, &path, content.len() as u64)?;
                 let segment = ScannedSegment { seq, path, header, end: 0, max_index: 0, min_index: 0 };
-                pending = Some((segment, bytes));
+                pending = Some((segment, content));
             }
             None if seq == newest && pending.is_some() => {
                 if (bytes.len() as u64) < SEGMENT_STEP {
@@ -195,8 +203,17 @@ fn written(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1)
 }
 
-/// Reads a segment, into `used` if that has its size: touching new memory takes longer than reading from the page cache.
-fn read_file(disk: &dyn Disk, path: &Path, mut used: Vec<u8>) -> Result<Vec<u8>, OpenError> {
+fn check_length(header: &SegmentHeader, path: &Path, len: u64) -> Result<(), OpenError> {
+    if header.first_index == 0 || header.segment_bytes > len {
+        let found =
+            format!("the segment was created with {} bytes but the file has {len}", header.segment_bytes);
+        return Err(Damage::new(path, len, found).into());
+    }
+    Ok(())
+}
+
+/// Opens a segment and returns its length.
+fn open_file(disk: &dyn Disk, path: &Path) -> Result<(Box<dyn DiskFile>, u64), OpenError> {
     let file = disk.open(path, OpenMode::Read).on("open", path)?;
     let len = file.len().on("examine", path)?;
     if len > MAX_SEGMENT_FILE {
@@ -207,8 +224,14 @@ fn read_file(disk: &dyn Disk, path: &Path, mut used: Vec<u8>) -> Result<Vec<u8>,
         )
         .into());
     }
+    Ok((file, len))
+}
+
+/// Reads the first `len` bytes, into `used` if that has this size: touching new memory takes longer than reading from the
+/// page cache.
+fn read_file(file: &dyn DiskFile, path: &Path, len: u64, mut used: Vec<u8>) -> Result<Vec<u8>, OpenError> {
     if used.len() as u64 == len {
-        let read = read_full(&*file, &mut used, 0).on("read", path)?;
+        let read = read_full(file, &mut used, 0).on("read", path)?;
         used.truncate(read);
         return Ok(used);
     }
@@ -218,7 +241,7 @@ fn read_file(disk: &dyn Disk, path: &Path, mut used: Vec<u8>) -> Result<Vec<u8>,
     let mut read = 0;
     while read < bytes.len() {
         let wanted = part.len().min(bytes.len() - read);
-        let count = read_full(&*file, &mut part[..wanted], read as u64).on("read", path)?;
+        let count = read_full(file, &mut part[..wanted], read as u64).on("read", path)?;
         // The OS allocates memory only for pages that are written to, and most of a new segment is zeros.
         if !is_zero(&part[..count]) {
             bytes[read..read + count].copy_from_slice(&part[..count]);
@@ -290,7 +313,13 @@ impl<'a, 's> Scanner<'a, 's> {
         ChecksumSeed::new(self.identity.expect("the first header was read"), seq)
     }
 
-    fn header(&mut self, seq: u64, path: &Path, bytes: &[u8]) -> Result<Option<SegmentHeader>, OpenError> {
+    fn header(
+        &mut self,
+        seq: u64,
+        path: &Path,
+        bytes: &[u8],
+        len: u64,
+    ) -> Result<Option<SegmentHeader>, OpenError> {
         let header = match SegmentHeader::read(bytes) {
             HeaderSlot::Whole(header) => header,
             HeaderSlot::Absent => return Ok(None),
@@ -309,14 +338,7 @@ impl<'a, 's> Scanner<'a, 's> {
             let found = format!("the file name does not match segment number {:016x}", header.seq);
             return Err(Damage::new(path, 16, found).into());
         }
-        if header.first_index == 0 || header.segment_bytes > bytes.len() as u64 {
-            let found = format!(
-                "the segment was created with {} bytes but the file has {}",
-                header.segment_bytes,
-                bytes.len()
-            );
-            return Err(Damage::new(path, bytes.len() as u64, found).into());
-        }
+        check_length(&header, path, len)?;
         Ok(Some(header))
     }
 

@@ -61,7 +61,7 @@ pub struct Log {
 struct Current {
     seq: u64,
     file: Arc<dyn DiskFile>,
-    /// Preallocated size. Only a single append that is larger than a whole segment exceeds it.
+    /// Preallocated size. The file exceeds it after [`Log::extend`], or an append that is larger than a whole segment.
     limit: u64,
     end: u64,
     synced: u64,
@@ -87,6 +87,8 @@ const LARGE_APPEND: u64 = 96 << 10;
 const FILL_AHEAD: u64 = 256 << 10;
 /// Offsets are 32-bit; see [`segment::MAX_SEGMENT_FILE`].
 const MAX_APPEND: u64 = 1 << 30;
+/// A segment is not extended once it has this many times its size, because recovery holds it in memory.
+const MAX_EXTENSION: u64 = 4;
 
 impl Log {
     /// Opens the log in the existing directory `dir`, or creates a new log if there are no segments.
@@ -248,8 +250,8 @@ impl Log {
     /// batch up to the last one with `must_sync` is durable.
     ///
     /// All records of one call go to the same segment. If they do not fit, the log rolls over to the next segment,
-    /// which costs only one extra sync if [`SegmentAllocator`] has preallocated it. Limit each call to a few MiB: a call that
-    /// is larger than a segment extends that segment.
+    /// which costs only one extra sync if [`SegmentAllocator`] has preallocated it. While the allocator's thread is still at
+    /// that, the current segment is extended instead. A call that is larger than a segment also extends its segment.
     ///
     /// # Errors
     /// After [`AppendError::Full`] the log is unchanged and the call can be retried. (If the process crashes first,
@@ -268,7 +270,7 @@ impl Log {
         self.append_bytes = (15 * self.append_bytes + size.min(4 * LARGE_APPEND)) / 16;
         self.is_bulk &= self.has_large_appends();
         let has_records = self.current.end > SEGMENT_HEADER as u64;
-        if has_records && self.current.end + size > self.current.limit {
+        if has_records && self.current.end + size > self.current.limit && !self.extend(size) {
             self.append_to_next(batches, size)?;
         } else {
             self.append_to_current(batches, size)?;
@@ -511,6 +513,21 @@ impl Log {
         file.write_all_at(&self.buffer[from..], offset)
     }
 
+    /// Allocates space for `size` more bytes in the current segment if the next one is not ready. Waiting for it would take
+    /// up to three syncs. Returns whether the space was allocated.
+    fn extend(&self, size: u64) -> bool {
+        let Current { seq, ref file, limit, end, .. } = self.current;
+        let len = end.max(limit);
+        if end >= MAX_EXTENSION * self.options.segment_bytes
+            || end + size > segment::MAX_SEGMENT_FILE
+            || !self.spares.defer(seq + 1, end + size - len)
+        {
+            return false;
+        }
+        // Recovery relies on unwritten sectors reading as zeros. A failure may have allocated a part, which only wastes space.
+        file.allocate(end + size).inspect_err(|_| _ = file.set_len(len)).is_ok()
+    }
+
     fn append_to_current(&mut self, batches: &[Batch], size: u64) -> Result<(), AppendError> {
         let Current { seq, end, synced, .. } = self.current;
         self.buffer.clear();
@@ -617,7 +634,7 @@ impl Log {
     /// leave complete records of the failed append after it, and crash recovery would treat them as valid.
     fn clear_failed_append(&mut self) -> Result<(), AppendError> {
         let Some(mut failed_append) = self.failed_append.take() else { return Ok(()) };
-        // Before the append, the file did not exceed its preallocated size.
+        // Before the append, the file ended with its preallocated size or with its last record.
         let (file, seq, limit) = match &failed_append.spare {
             Some(spare) => (&spare.file, spare.seq, self.options.segment_bytes),
             None => (&self.current.file, self.current.seq, self.current.limit),

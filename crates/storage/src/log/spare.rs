@@ -39,6 +39,8 @@ struct Shared {
 struct State {
     wanted: Option<u64>,
     working: bool,
+    /// Whether [`SegmentAllocator::run`] has been called.
+    has_thread: bool,
     /// Whether the wanted segment is completed without writing its zeros.
     is_hurried: bool,
     /// Purged files that are not needed for a spare. Removing one takes milliseconds.
@@ -119,6 +121,7 @@ impl SegmentAllocator {
     /// thread. `on_change` is called with the first failure, with each failure that has a new cause, and with `None` on
     /// recovery.
     pub fn run(&self, mut on_change: impl FnMut(Option<&DiskError>)) {
+        self.state().has_thread = true;
         let mut reported: Option<String> = None;
         loop {
             {
@@ -176,6 +179,23 @@ impl SegmentAllocator {
             (state.wanted, state.is_hurried) = (Some(seq), is_hurried);
             self.shared.changed.notify_all();
         }
+    }
+
+    /// Returns whether the log should grow by `bytes` rather than [take](Self::take) segment `seq`: the thread has yet to
+    /// complete that segment, and the disk has space for both. Cuts the preallocation short.
+    pub(crate) fn defer(&self, seq: u64, bytes: u64) -> bool {
+        {
+            let mut state = self.state();
+            if !state.has_thread || state.ready.is_some() || state.last_failure.is_some() {
+                return false;
+            }
+            (state.wanted, state.is_hurried) = (Some(seq), true);
+            self.shared.changed.notify_all();
+        }
+        let Shared { disk, dir, segment_bytes, may_leave, .. } = &*self.shared;
+        let Ok(free) = disk.free_bytes(dir) else { return true };
+        free.checked_sub(bytes + segment_bytes)
+            .is_some_and(|left| may_leave.get().is_none_or(|may_leave| may_leave(left)))
     }
 
     /// Takes segment `seq`. Cuts a preallocation in progress short, or creates the segment now if there is none:

@@ -9,8 +9,9 @@ use ostler_types::NodeId;
 use ostler_types::threshold::scaled;
 use ostler_types::time::Millis;
 
-/// Bounds of the limit on the bytes of entries in one write. A single round may exceed the limit.
-const APPEND_BYTES: (usize, usize) = (8 << 20, 64 << 20);
+/// Bounds of the limit on the bytes of entries in one write. A single round may exceed the limit. Two of the largest
+/// writes stay below the size up to which the log extends a default segment, so the next segment is ready in time.
+const APPEND_BYTES: (usize, usize) = (8 << 20, 120 << 20);
 /// The limit is as much as the disk can write in this time, which is well below that of a stuck disk.
 const LONGEST_WRITE_MS: Millis = Millis(4_000);
 /// The limit is at most this many times the last write, whose duration may have been an exception.
@@ -26,6 +27,8 @@ pub struct AppendQueue {
     /// Bytes of entries in the last write that was selected.
     bytes: usize,
     limit: usize,
+    /// Bytes and duration of the last write that was [synced](Self::synced).
+    previous: (u64, Millis),
 }
 
 /// Proof that rounds are durable, with the frames that may now be sent.
@@ -94,9 +97,18 @@ impl AppendQueue {
 
     /// Records the duration of the last write. If that is mostly the latency of the fsync, the writes of a backlog grow quickly.
     pub fn synced(&mut self, took: Millis) {
-        let took = took.max(LONGEST_WRITE_MS / MAX_GROWTH);
-        let limit = self.bytes as u64 * LONGEST_WRITE_MS.get() / took.get();
-        self.limit = (limit as usize).min(scaled(APPEND_BYTES.1));
+        let bytes = self.bytes as u64;
+        let (bytes_before, took_before) = std::mem::replace(&mut self.previous, (bytes, took));
+        // Only a much smaller write shows which part of the duration depends on the size.
+        let transfer = if bytes > 2 * bytes_before {
+            let extra = took.get().saturating_sub(took_before.get());
+            took.get().min(extra * bytes / (bytes - bytes_before))
+        } else {
+            took.get()
+        };
+        let latency = took.get() - transfer;
+        let limit = bytes * LONGEST_WRITE_MS.get().saturating_sub(latency) / transfer.max(1);
+        self.limit = (limit.min(MAX_GROWTH * bytes) as usize).min(scaled(APPEND_BYTES.1));
     }
 }
 
@@ -236,31 +248,46 @@ mod tests {
         rounds
     }
 
-    /// Returns the durations of the writes of a backlog of 200 MiB, on a disk that has this latency and bandwidth.
-    fn drain(latency_ms: u64, mib_per_second: u64) -> Vec<u64> {
-        let (mut rounds, mut durations) = (backlog(200), Vec::new());
+    /// Returns the size in MiB and the duration of each write of a backlog, on a disk that has this latency and bandwidth.
+    /// The backlog has built up during a small write, which took `first_ms`.
+    fn drain(mib: u64, first_ms: u64, latency_ms: u64, mib_per_second: u64) -> Vec<(u64, u64)> {
+        let (mut rounds, mut writes) = (backlog(mib), Vec::new());
+        rounds.synced(Millis(first_ms));
         while !rounds.is_drained() {
             let mib = rounds.next_batches().len() as u64;
             let took_ms = latency_ms + mib * 1_000 / mib_per_second;
             rounds.rounds.drain(..std::mem::take(&mut rounds.selected));
             rounds.synced(Millis(took_ms));
-            durations.push(took_ms);
+            writes.push((mib, took_ms));
         }
-        durations
+        writes
     }
 
     #[test]
-    fn a_backlog_takes_few_fsyncs_and_none_looks_like_a_stuck_disk() {
-        assert_eq!([500, 2_000].map(|latency_ms| drain(latency_ms, 1_000).len()), [5, 6]);
+    fn a_backlog_takes_few_fsyncs_whatever_their_latency() {
+        for latency_ms in [0, 500, 2_000, 3_000] {
+            let sizes: Vec<u64> =
+                drain(200, latency_ms, latency_ms, 200).iter().map(|write| write.0).collect();
+            assert_eq!(sizes, [8, 32, 120, 40], "{latency_ms}");
+        }
+    }
+
+    #[test]
+    fn no_write_of_a_backlog_looks_like_a_stuck_disk() {
         for latency_ms in [0, 500, 2_000, 3_000] {
             for mib_per_second in [5, 20, 200] {
-                let durations = drain(latency_ms, mib_per_second);
+                let writes = drain(400, latency_ms, latency_ms, mib_per_second);
                 assert!(
-                    durations.iter().all(|&ms| ms <= 5_000),
-                    "{latency_ms}, {mib_per_second}: {durations:?}"
+                    writes.iter().all(|&(_, ms)| ms <= 5_000),
+                    "{latency_ms}, {mib_per_second}: {writes:?}"
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_stall_that_is_taken_for_latency_makes_only_one_write_too_long() {
+        assert_eq!(drain(80, 2_000, 0, 5), [(8, 1_600), (32, 6_400), (20, 4_000), (20, 4_000)]);
     }
 
     #[test]

@@ -408,6 +408,7 @@ impl Frontend {
     /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
     pub fn next_deadline(&self) -> MonoTime {
         if !self.watches.is_swept()
+            || self.watches.is_rescanning()
             || self.has_long_reply_work()
             || self.history_budget.is_paused()
             || self.shares.turns.has_waiting()

@@ -187,6 +187,10 @@ impl Membership {
         self.counts_watches
     }
 
+    pub fn has_uncounted_watches(&self) -> bool {
+        self.watches > self.counted_watches()
+    }
+
     fn counted_watches(&self) -> u64 {
         if self.counts_watches { self.watches } else { 0 }
     }

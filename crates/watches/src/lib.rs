@@ -9,6 +9,7 @@ mod crowd;
 mod index;
 mod paths;
 mod popular;
+mod rescan;
 mod scan;
 mod shared;
 mod slots;
@@ -192,6 +193,8 @@ pub struct WatchTable {
     /// Number of (connection, path) pairs in ZooKeeper's two tables together. A persistent watch is in both.
     entries: usize,
     popular: popular::Popular,
+    /// The position of a [`rescan`] in progress.
+    rescan_from: Option<PathId>,
 }
 
 impl WatchTable {
@@ -413,12 +416,6 @@ impl WatchTable {
         self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].len())
     }
 
-    /// The paths that a connection watches.
-    pub fn watched_by(&self, connection: ConnId) -> impl Iterator<Item = String> {
-        let watcher = self.by_connection.get(&connection);
-        watcher.into_iter().flat_map(|&watcher| self.path_ids(watcher)).map(|path| self.paths.text(path))
-    }
-
     /// The paths that a connection watches, with their modes.
     pub fn watches_of(&self, connection: ConnId) -> impl Iterator<Item = (String, Modes)> {
         self.by_connection.get(&connection).into_iter().flat_map(move |&watcher| {
@@ -573,6 +570,9 @@ impl WatchTable {
         let data_paths = &mut self.watchers[watcher as usize].data_paths;
         *data_paths = *data_paths + u32::from(after.is_data()) - u32::from(before.is_data());
         self.entries = self.entries + after.entries() - before.entries();
+        if self.is_unscanned(path) {
+            self.count_unscanned(watcher, before, after);
+        }
         if Modes(before.0 ^ after.0).intersects(Modes::PERSISTENT | Modes::RECURSIVE) {
             self.recount_persistent(path, before, after);
         }

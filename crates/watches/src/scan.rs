@@ -9,7 +9,7 @@ use crate::watcher::WatcherId;
 use crate::{ConnId, Holders, Modes, WatchTable};
 
 /// Copying this many bytes of a path counts as much as visiting a path or a watcher.
-const BYTES_PER_VISIT: usize = 64;
+pub(crate) const BYTES_PER_VISIT: usize = 64;
 
 /// A position among the paths of one connection. The default is the start.
 #[derive(Clone, Copy, Debug)]

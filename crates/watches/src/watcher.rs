@@ -16,6 +16,8 @@ pub(crate) struct Watcher {
     pub(crate) is_closed: bool,
     /// Number of its paths with a mode of the data table.
     pub(crate) data_paths: u32,
+    /// Number of its paths that a [rescan](crate::rescan) has yet to reach.
+    pub(crate) unscanned: u32,
     /// Its paths without a [`Crowd`](crate::crowd::Crowd).
     pub(crate) listed: Vec<PathId>,
     crowds: Option<Box<CrowdSet>>,
@@ -30,7 +32,14 @@ struct CrowdSet {
 
 impl Watcher {
     pub(crate) fn new(connection: ConnId) -> Watcher {
-        Watcher { connection, is_closed: false, data_paths: 0, listed: Vec::new(), crowds: None }
+        Watcher {
+            connection,
+            is_closed: false,
+            data_paths: 0,
+            unscanned: 0,
+            listed: Vec::new(),
+            crowds: None,
+        }
     }
 
     /// The number of its paths.

@@ -36,15 +36,22 @@ impl Frontend {
     #[inline]
     pub(super) fn refresh_extensions(&mut self, state: &State, now: MonoTime) {
         self.keeper.refresh(state);
-        self.tenants.refresh(state, &*self.settings.admission, now);
+        if self.tenants.refresh(state, &*self.settings.admission, now) {
+            self.begin_watch_recount();
+        }
     }
 
-    /// Continues paused work on the history, and sends the notices that are due.
+    /// Continues paused work on the history and on the tenants' counts, and sends the notices that are due.
     #[inline]
     pub(super) fn tick_extensions(&mut self, now: MonoTime) {
         if self.history_budget.begin_iteration() {
             self.wake_blocked_reads();
             self.resume(now);
+        }
+        if self.watches.is_rescanning() {
+            let state = self.state.clone();
+            let _lock = state.read();
+            self.continue_watch_recount();
         }
         self.notify_idle_connections(now);
         self.send_keepalives(now);

@@ -265,6 +265,19 @@ fn watches_from_before_a_tenant_count_for_it() {
 }
 
 #[test]
+fn many_watches_are_counted_for_a_new_tenant_in_steps_and_exactly() {
+    let mut world = world();
+    let peer = world.connect(0, 40_000).peer;
+    let exist = (0..30_000).map(|number| format!("/a/missing-{number}").into()).collect();
+    let watches = SetWatches { relative_zxid: ostler_types::Zxid::ZERO, data: vec![], exist, child: vec![] };
+    world.call(peer, 1, &Request::SetWatches(watches));
+    add(&mut world, Tenant { max_watches: Some(30_000), ..tenant() });
+    assert_eq!(world.call(peer, 2, &create("/a/missing-29999", 0)).len(), 2, "the reply and the event");
+    (0..10).for_each(|_| world.advance(Millis(1)));
+    assert_eq!(["/a/3", "/a"].map(|path| is_refused(&mut world, peer, &get(path, true))), [false, true]);
+}
+
+#[test]
 fn each_tenant_is_charged_for_its_own_operations_of_a_multi() {
     let mut world = world();
     add(&mut world, Tenant { max_writes_per_second: Some(20), ..tenant() });

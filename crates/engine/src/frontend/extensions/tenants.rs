@@ -1,8 +1,9 @@
-//! Enforces the limits of tenants that apply cannot check: sessions, watches and the share of memory. The rate is in
-//! [`write_rate`].
+//! Enforces the limits of tenants that apply cannot check: sessions and the share of memory. The others are in
+//! [`write_rate`] and [`watch_counts`].
 
 mod rights;
 mod size_limits;
+mod watch_counts;
 pub(in crate::frontend) mod write_rate;
 
 use std::collections::BTreeMap;
@@ -10,8 +11,8 @@ use std::sync::Arc;
 
 use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
+use ostler_types::Perms;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, Perms, WatcherKind};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::{Limits, OpCode, first_path};
 
@@ -24,7 +25,6 @@ use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::write_request::WriteRequest;
 use crate::frontend::request::{Stop, require};
 use crate::frontend::{Admission, Effect, Frontend};
-use crate::turnstile::Reader;
 
 use rights::Rights;
 use size_limits::NearLimits;
@@ -61,7 +61,7 @@ pub(in crate::frontend) struct Tenancy {
     /// The tenant of the latest request.
     current: Option<Arc<Tenant>>,
     memberships: BTreeMap<Arc<str>, Membership>,
-    /// Number of watched paths at the last count.
+    /// Number of scanned paths among the watched ones at the last count.
     watched: usize,
     backlog: Option<Backlog>,
 }
@@ -69,10 +69,6 @@ pub(in crate::frontend) struct Tenancy {
 impl Tenancy {
     fn tenant_of<'t>(&'t self, path: &str, tenants: &'t Tenants) -> Option<&'t Arc<Tenant>> {
         self.own.as_ref().or_else(|| tenants.of_path(path))
-    }
-
-    fn tenant_of_watch<'t>(&'t self, path: &str, tenants: &'t Tenants) -> Option<&'t Arc<Tenant>> {
-        self.tenant_of(path, tenants).filter(|_| !is_system_path(path.as_bytes()))
     }
 
     fn charge(&self, charges: &mut Charges, path: &str, tenants: &Tenants) {
@@ -91,22 +87,6 @@ impl Tenancy {
     fn has_place(&self, tenant: &Tenant) -> bool {
         self.memberships.get(&tenant.name).is_some_and(Membership::is_admitted)
     }
-
-    fn add_watches(
-        &mut self,
-        (path, change): (&str, i64),
-        (tenants, meters): (&Tenants, &Meters),
-        is_permitted: impl FnOnce() -> bool,
-    ) {
-        if let Some(name) = self.tenant_of_watch(path, tenants).map(|tenant| tenant.name.clone()) {
-            self.membership(&name, meters).add_watches(change, is_permitted);
-        }
-    }
-}
-
-/// Whether a client would get the events of a watch at `path`. The callers hold the lock whenever they set a watch.
-fn may_watch(state: &Reader<State>, auth: &[AuthId], path: &str) -> bool {
-    state.try_read_recursive().is_none_or(|state| Rights { state: &state, auth }.permits(path, Perms::READ))
 }
 
 /// Client libraries read and watch these paths to start or continue a session, so no limit applies.
@@ -165,9 +145,12 @@ impl TenantView {
         self.near_limits.concerns(write, &self.tenants)
     }
 
+    /// Returns whether watches may now belong to other tenants.
     #[inline]
-    pub(super) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) {
+    pub(super) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) -> bool {
+        let mut has_new_scopes = false;
         if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
+            has_new_scopes = !watch_counts::have_same_scopes(&self.tenants, state.tenants());
             self.replace(state.tenants().clone(), now);
         }
         self.memory.refresh(&self.tenants, state, || admission.headroom());
@@ -177,6 +160,7 @@ impl TenantView {
         } else {
             self.near_limits.refresh(&self.tenants, state, now);
         }
+        has_new_scopes
     }
 
     fn replace(&mut self, tenants: Arc<Tenants>, now: MonoTime) {
@@ -337,15 +321,16 @@ impl Frontend {
             return true;
         }
         if has_lock {
-            tenancy.checked = (*version, auth.len());
-            tenancy.own = tenants.of_client(auth, connection.peer.ip()).cloned();
+            let has_new_identity =
+                std::mem::replace(&mut tenancy.checked, (*version, auth.len())).1 != auth.len();
+            let own = tenants.of_client(auth, connection.peer.ip());
+            let has_same_own = own.map(|own| &own.name) == tenancy.own.as_ref().map(|own| &own.name);
+            tenancy.own = own.cloned();
             tenancy.memberships.retain(|name, _| tenants.get(name).is_some());
-            // The watches may now belong to other tenants.
-            tenancy.memberships.values_mut().for_each(Membership::clear_watches);
-            tenancy.watched = self.watches.paths_of(id);
-            let meters = &self.settings.ensemble.sharing().meters;
-            for path in self.watches.watched_by(id) {
-                tenancy.add_watches((&path, 1), (tenants, meters), || may_watch(&self.state, auth, &path));
+            let may_gain_access =
+                has_new_identity && tenancy.memberships.values().any(Membership::has_uncounted_watches);
+            if !has_same_own || may_gain_access || tenancy.watched != self.watches.scanned_count(id) {
+                self.recount_watches_of(id);
             }
         }
         has_lock
@@ -377,45 +362,5 @@ impl Frontend {
             && !require(state)?.settings().enforce_quota
             && size_limits::would_exceed(write, &connection.auth, require(state)?);
         if is_exceeded { Err(Stop::Refuse(LIMIT_REACHED)) } else { Ok(()) }
-    }
-
-    /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.
-    pub(in crate::frontend) fn exceeds_watch_limit(
-        &self,
-        id: ConnId,
-        path: &str,
-        new: &mut u64,
-        now: MonoTime,
-    ) -> bool {
-        let connection = &self.connections[id];
-        let Some(tenancy) = &connection.tenancy else { return false };
-        let tenant = tenancy.tenant_of_watch(path, &self.tenants.tenants);
-        let Some((tenant, limit)) = tenant.and_then(|tenant| Some((tenant, tenant.max_watches?))) else {
-            return false;
-        };
-        if connection.is_super()
-            || connection.is_proxied() && connection.is_replaying()
-            || self.watches.holds(id, path, WatcherKind::Any)
-            || !tenancy.memberships.get(&tenant.name).is_some_and(Membership::counts_watches)
-                && !may_watch(&self.state, &connection.auth, path)
-        {
-            return false;
-        }
-        *new += 1;
-        self.settings.ensemble.sharing().tenant_use(&tenant.name, now).watches + *new > limit
-    }
-
-    /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
-    #[inline]
-    pub(in crate::frontend) fn count_watch(&mut self, id: ConnId, path: &str) {
-        let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) else {
-            return;
-        };
-        let watched = self.watches.paths_of(id);
-        let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
-        if change != 0 {
-            let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
-            tenancy.add_watches((path, change), tenants, || may_watch(&self.state, auth, path));
-        }
     }
 }

@@ -3,7 +3,7 @@
  *   replay MODE FRAMES_FILE SOURCE_ADDRESS PORT CONNECTIONS OUTSTANDING
  *
  *   flood     repeats the frames as fast as they are answered
- *   quiet     sends a frame every 5 ms on one connection, and reports the latencies
+ *   quiet     sends the next frame every 2.5 ms on one connection, and reports the latencies, each with its operation
  *   watch     sends the frames once, and counts watch events
  *   sessions  opens and closes sessions
  *
@@ -24,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { INTERVAL_NS = 5000000, MAX_FRAMES = 4096, MAX_SAMPLES = 1 << 20, MULTI = 14, EVENT_XID = -1, PING_XID = -2 };
+enum { INTERVAL_NS = 2500000, MAX_FRAMES = 4096, MAX_SAMPLES = 1 << 20, MULTI = 14, EVENT_XID = -1, PING_XID = -2 };
 /* ZooKeeper's listen backlog is 50. */
 enum { CONCURRENT_HANDSHAKES = 32 };
 /* A new session with a timeout of 30 s. */
@@ -46,7 +46,7 @@ static const unsigned char *frames;
 static long starts[MAX_FRAMES + 1], frame_count, outstanding, completed, failed, lost, handshakes, live;
 static struct sockaddr_in source = {.sin_family = AF_INET}, server = {.sin_family = AF_INET};
 static double sent_at[MAX_SAMPLES], latencies[MAX_SAMPLES];
-static int poller, last_error;
+static int operations[MAX_SAMPLES], poller, last_error;
 static bool stopping;
 
 static double now(void) {
@@ -106,6 +106,11 @@ static void send_requests(struct connection *c) {
     }
 }
 
+static void sample(long index, long request) {
+    latencies[index % MAX_SAMPLES] = now() - sent_at[request % MAX_SAMPLES];
+    operations[index % MAX_SAMPLES] = int_at(frames + starts[request % frame_count] + 8);
+}
+
 static void count_reply(struct connection *c) {
     int xid = int_at(c->head + 4), error = int_at(c->head + 16);
     if (c->state == CONNECTING) {
@@ -114,7 +119,7 @@ static void count_reply(struct connection *c) {
         handshakes++;
         return;
     }
-    if (xid == EVENT_XID) completed++;
+    if (xid == EVENT_XID && mode != QUIET) completed++;
     if (xid == EVENT_XID || xid == PING_XID) return;
     if (c->state == CLOSING) {
         hang_up(c);
@@ -122,7 +127,7 @@ static void count_reply(struct connection *c) {
         const unsigned char *request = frames + starts[c->answered % frame_count];
         if (xid != int_at(request + 4)) errx(1, "received the reply to request %d, expected %d", xid, int_at(request + 4));
         if (!error && int_at(request + 8) == MULTI && int_at(c->head + 20) == -1) error = -1;
-        if (mode == QUIET) latencies[completed % MAX_SAMPLES] = now() - sent_at[c->answered % MAX_SAMPLES];
+        if (mode == QUIET) sample(completed, c->answered);
         c->answered++;
     }
     if (error) failed++, last_error = error;
@@ -165,8 +170,8 @@ static void report(const struct connection *first, double seconds) {
     printf("{\"rate\":%f,\"failed\":%ld,\"error\":%d,\"lost\":%ld,\"latencies_ms\":[", completed / seconds, failed, last_error, lost);
     if (mode == QUIET) {
         /* An unanswered request counts with its age, or else starvation would improve the figures. */
-        for (long i = first->answered; i < first->issued; i++) latencies[completed++ % MAX_SAMPLES] = now() - sent_at[i % MAX_SAMPLES];
-        for (long i = 0; i < min(completed, MAX_SAMPLES); i++) printf("%s%.3f", i ? "," : "", latencies[i] * 1e3);
+        for (long i = first->answered; i < first->issued; i++) sample(completed++, i);
+        for (long i = 0; i < min(completed, MAX_SAMPLES); i++) printf("%s[%d,%.3f]", i ? "," : "", operations[i], latencies[i] * 1e3);
     }
     puts("]}");
     completed = 0;

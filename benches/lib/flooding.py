@@ -90,9 +90,9 @@ class Generator:
     figures: dict[str, Any]
     requests_per_unit: int = 1
 
-    def percentile(self, share: float) -> float:
-        """Of the latencies in milliseconds; infinite without any."""
-        latencies = sorted(self.figures["latencies_ms"]) or ["inf"]
+    def percentile(self, operation: int, share: float) -> float:
+        """Of an operation's latencies in milliseconds; infinite without any."""
+        latencies = sorted(ms for code, ms in self.figures["latencies_ms"] if code == operation) or ["inf"]
         return float(latencies[int(len(latencies) * share)])
 
 
@@ -145,9 +145,9 @@ class Clients(contextlib.ExitStack):
             started[-1].requests_per_unit = len(script.repeated) if flood.counts_passes else 1
         return started
 
-    def quiet(self, path: str, port: int, source: str, outstanding: int) -> list[Generator]:
-        """Starts a reader and a writer. They have a session each, because a read waits for its session's writes."""
-        return [self._start("quiet", [request], source, port, 1, outstanding) for request in (floods.read(path), floods.write(path))]
+    def quiet(self, path: str, port: int, source: str, outstanding: int) -> Generator:
+        """Starts one session that writes a znode, and then reads and watches it four times."""
+        return self._start("quiet", [floods.write(path), *[floods.read(path, watches=True)] * 4], source, port, 1, outstanding)
 
     def measure(self, seconds: float) -> None:
         """Warms up for a quarter of the time, and then renews the figures of all generators."""

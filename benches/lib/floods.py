@@ -38,9 +38,9 @@ def write(path: str, size: int = 100) -> Request:
     return SET_DATA, encode(path, os.urandom(size), -1)
 
 
-def read(path: str, code: int = GET_DATA) -> Request:
-    """Reads without a watch."""
-    return code, encode(path) + b"\0"
+def read(path: str, code: int = GET_DATA, *, watches: bool = False) -> Request:
+    """Reads a znode's data or children."""
+    return code, encode(path) + bytes([watches])
 
 
 def watch(path: str) -> Request:

@@ -16,13 +16,17 @@ pub struct Network {
 }
 
 const PREFIX: &str = "10.77.0";
+/// The host of this program and its clients. A server's host has the server's id.
+pub const CLIENTS: u8 = 254;
+/// A hardware address that no device has.
+const NOWHERE: &str = "02:00:00:00:00:00";
 
 impl Network {
     /// Creates the network. The process must already be in its namespaces.
     pub fn make(servers: u8) -> Result<Network> {
         run("ip", &["link", "set", "lo", "up"])?;
         run("ip", &["link", "add", "bridge", "type", "bridge"])?;
-        run("ip", &["address", "add", &format!("{PREFIX}.254/24"), "dev", "bridge"])?;
+        run("ip", &["address", "add", &format!("{}/24", address(CLIENTS)), "dev", "bridge"])?;
         run("ip", &["link", "set", "bridge", "up"])?;
         for server in 1..=servers {
             let (name, link) = (namespace(server), link(server));
@@ -57,6 +61,27 @@ impl Network {
         }
         Ok(())
     }
+}
+
+/// Starts or ends the loss of all packets between two hosts.
+///
+/// Each sends to a wrong hardware address. A link that is down or a route that discards would report errors to the sender.
+pub fn black_out(one: u8, other: u8, is_active: bool) -> Result<()> {
+    for (from, to) in [(one, other), (other, one)] {
+        let (place, device) = if from == CLIENTS {
+            (String::new(), "bridge")
+        } else {
+            (format!("-n {}", namespace(from)), "eth0")
+        };
+        let entry = format!("{} dev {device}", address(to));
+        let line = if is_active {
+            format!("{place} neighbour replace {entry} lladdr {NOWHERE} nud permanent")
+        } else {
+            format!("{place} neighbour delete {entry}")
+        };
+        run("ip", &line.split_whitespace().collect::<Vec<_>>())?;
+    }
+    Ok(())
 }
 
 pub fn address(server: u8) -> String {

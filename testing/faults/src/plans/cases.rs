@@ -40,6 +40,17 @@ pub const CASES: &[(&str, &str)] = &[
     ),
     ("outage-2s", "--condition outage:for=2s --goal connected"),
     ("outage-3s", "--condition outage:for=3s --goal connected"),
+    // The end of a blackout is a race for each connection, so these cases have many.
+    (
+        "blackouts",
+        "--condition blackout:for=500ms,every=1500ms,grow=50% \
+         --load readers:clients=30,size=100B,rest=200ms --seconds 58",
+    ),
+    (
+        "blackouts-3s",
+        "--condition blackout:for=2s,every=5s,grow=8% \
+         --load readers:clients=30,size=100B,rest=200ms --seconds 36 --timeout 30 --goal connected",
+    ),
     (
         "lock-pauses",
         "--dead-client --condition pause:on=leader,at=2s,for=1200ms,every=8s --seconds 25 \

@@ -1,5 +1,7 @@
 //! A condition: a fault with its degree, its servers and its schedule.
 
+use std::iter::successors;
+use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ pub struct Condition {
     /// `None` lasts until the end of the fault phase.
     pub lasts: Option<Duration>,
     pub every: Option<Duration>,
+    /// The factor by which `lasts` and `every` grow with each occurrence.
+    pub growth: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -46,6 +50,8 @@ pub enum Fault {
     },
     /// An outage that includes the clients.
     Unplug,
+    /// Packets to and from the clients' host are lost. The servers still reach each other.
+    Blackout,
     /// The offset of the wall clock in milliseconds.
     Clock(i64),
     Stop,
@@ -113,23 +119,29 @@ impl Target {
 }
 
 impl Condition {
-    /// Returns the elapsed fraction of the occurrence that is active at `now`, in a fault phase of `length`.
+    /// Returns the times of the occurrences in a fault phase of `length`. The last one may outlast it.
+    pub fn occurrences(&self, length: Duration) -> impl Iterator<Item = Range<Duration>> {
+        let next = |&(start, scale): &(Duration, f64)| {
+            Some((start + self.every?.mul_f64(scale), scale * self.growth))
+        };
+        successors(Some((self.at, 1.0)), next)
+            .take_while(move |&(start, _)| start < length)
+            .map(move |(start, scale)| start..self.lasts.map_or(length, |lasts| start + lasts.mul_f64(scale)))
+    }
+
+    /// Returns the occurrence that is active at `now`.
+    pub fn occurrence(&self, now: Duration, length: Duration) -> Option<Range<Duration>> {
+        self.occurrences(length).find(|it| it.end > now).filter(|it| it.start <= now && now < length)
+    }
+
+    /// Returns the elapsed fraction of the occurrence that is active at `now`.
     pub fn progress(&self, now: Duration, length: Duration) -> Option<f64> {
-        let since = self.since_start(now).filter(|_| now < length)?;
-        Some(since.div_duration_f64(self.lasts.unwrap_or(length - self.at))).filter(|&part| part < 1.0)
+        self.occurrence(now, length).map(|it| (now - it.start).div_duration_f64(it.end - it.start))
     }
 
     /// Returns the first start of an occurrence after `now`.
-    pub fn next_start(&self, now: Duration) -> Option<Duration> {
-        self.since_start(now).map_or(Some(self.at), |since| Some(now - since + self.every?))
-    }
-
-    fn since_start(&self, now: Duration) -> Option<Duration> {
-        let since = now.checked_sub(self.at)?;
-        Some(
-            self.every
-                .map_or(since, |every| Duration::from_nanos((since.as_nanos() % every.as_nanos()) as u64)),
-        )
+    pub fn next_start(&self, now: Duration, length: Duration) -> Option<Duration> {
+        self.occurrences(length).map(|it| it.start).find(|&start| start > now)
     }
 
     /// Returns the end of the last occurrence, or `Duration::MAX` if only the end of the fault phase limits it.
@@ -147,10 +159,6 @@ impl Condition {
             }
             _ => 2,
         }
-    }
-
-    pub fn occurrences(&self, length: Duration) -> u64 {
-        self.every.map_or(1, |every| (length - self.at).div_duration_f64(every).ceil() as u64)
     }
 }
 
@@ -190,6 +198,7 @@ impl FromStr for Condition {
             "half-open" => Fault::HalfOpen { restart: false },
             "silent-restart" => Fault::HalfOpen { restart: true },
             "unplug" => Fault::Unplug,
+            "blackout" => Fault::Blackout,
             "clock-ahead" => Fault::Clock(parameters.required("by", duration)?.as_millis() as i64),
             "clock-back" => Fault::Clock(-(parameters.required("by", duration)?.as_millis() as i64)),
             "stop" => Fault::Stop,
@@ -227,11 +236,23 @@ impl FromStr for Condition {
         if every.is_some_and(|every| lasts.is_none_or(|lasts| lasts >= every)) {
             return Err("`every` needs a shorter `for`".into());
         }
+        let grow = parameters.optional("grow", percent)?;
+        if grow.is_some() && every.is_none() {
+            return Err("`grow` needs `every`".into());
+        }
         if lasts == Some(Duration::ZERO) || fault == Fault::Link(Quality::default()) {
             return Err("this condition has no effect".into());
         }
         parameters.finish()?;
-        Ok(Condition { text: text.into(), fault, on, at, lasts, every })
+        Ok(Condition {
+            text: text.into(),
+            fault,
+            on,
+            at,
+            lasts,
+            every,
+            growth: 1.0 + grow.unwrap_or_default(),
+        })
     }
 }
 
@@ -245,9 +266,17 @@ mod tests {
         let length = Duration::from_secs(10);
         let is_active = |&second: &u64| condition.progress(Duration::from_secs(second), length).is_some();
         assert_eq!((0..20).filter(is_active).collect::<Vec<_>>(), [1, 2, 5, 6, 9]);
-        assert_eq!(condition.occurrences(length), 3);
-        let next = |second| condition.next_start(Duration::from_secs(second)).unwrap().as_secs();
+        assert_eq!(condition.occurrences(length).count(), 3);
+        let next = |second| condition.next_start(Duration::from_secs(second), length).unwrap().as_secs();
         assert_eq!([0, 1, 4, 5].map(next), [1, 5, 5, 9]);
+    }
+
+    #[test]
+    fn occurrences_and_the_rests_between_them_grow() {
+        let condition: Condition = "blackout:at=1s,for=1s,every=3s,grow=100%".parse().unwrap();
+        let times =
+            condition.occurrences(Duration::from_secs(20)).map(|it| it.start.as_secs()..it.end.as_secs());
+        assert_eq!(times.collect::<Vec<_>>(), [1..2, 4..6, 10..14]);
     }
 
     #[test]
@@ -257,6 +286,7 @@ mod tests {
             "slow-disk",
             "pause:sync=1s",
             "pause:every=1s",
+            "pause:for=1s,grow=50%",
             "link",
             "link:loss=1",
             "down:on=all,on=all",

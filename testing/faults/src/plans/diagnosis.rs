@@ -71,7 +71,9 @@ impl Truth<'_> {
         let is_absent: fn(Fault) -> bool = |fault| fault.is_network() || matches!(fault, Pause | Down | Dns);
         let is_starved: fn(Fault) -> bool = |fault| matches!(fault, Cpu(_) | Pause);
         Some(match text {
-            UNREACHABLE => has(*server, |fault| matches!(fault, Pause | Down | Unplug)).then_some(true)?,
+            UNREACHABLE => {
+                has(*server, |fault| matches!(fault, Pause | Down | Unplug | Blackout)).then_some(true)?
+            }
             _ if text.starts_with("writes are refused") => any_has(|fault| fault == FullDisk),
             _ if text.contains("the disk") => {
                 all_have(|fault| matches!(fault, SlowDisk(_) | DecayingDisk(_) | StalledDisk | FullDisk))

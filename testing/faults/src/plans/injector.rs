@@ -10,7 +10,7 @@ use super::monitor::Monitor;
 use super::plan::Plan;
 use crate::ensemble::Ensemble;
 use crate::server::Server;
-use crate::{Failure, Result, disk_faults, reconfig};
+use crate::{Failure, Result, disk_faults, network, reconfig};
 
 /// The sync of a healthy disk, typical of network storage.
 const HEALTHY_SYNC: Duration = Duration::from_millis(2);
@@ -56,6 +56,7 @@ pub struct State {
     cut: BTreeSet<usize>,
     half_open: bool,
     unplugged: bool,
+    blacked_out: bool,
     clock_ms: i64,
     stopped: bool,
     read_only: bool,
@@ -156,20 +157,19 @@ impl<'a> Injector<'a> {
             }
             leader = monitor.leader().unwrap_or(leader);
             for (index, condition) in plan.conditions.iter().enumerate() {
-                if active[index].is_some() || !is_due(condition) {
+                let (None, Some(occurrence)) = (&active[index], condition.occurrence(now, plan.length))
+                else {
                     continue;
-                }
+                };
                 if !plan.measures() {
                     self.apply(self.states(plan, &active, now))?;
                 }
                 let started = self.begin(condition, leader, roles, &active)?;
-                let (from, rest) = (begin + now, plan.length - now);
-                let until = from + condition.lasts.map_or(rest, |lasts| lasts.min(rest));
                 self.occurrences.push(Occurrence {
                     fault: condition.fault,
                     servers: ids(&started.servers),
-                    from,
-                    until,
+                    from: begin + now,
+                    until: begin + occurrence.end.min(plan.length),
                 });
                 active[index] = Some(started);
             }
@@ -183,7 +183,7 @@ impl<'a> Injector<'a> {
             now = plan
                 .conditions
                 .iter()
-                .filter_map(|it| it.next_start(now))
+                .filter_map(|it| it.next_start(now, plan.length))
                 .fold(now + asleep.elapsed(), Duration::min);
         }
     }
@@ -300,6 +300,11 @@ impl<'a> Injector<'a> {
                 .filter(|(_, state)| state.unplugged)
                 .try_for_each(|(id, _)| network.unplug(id))?;
         }
+        for (id, (state, before)) in (1..).zip(states.iter().zip(&self.applied)) {
+            if state.blacked_out != before.blacked_out {
+                network::black_out(network::CLIENTS, id, state.blacked_out)?;
+            }
+        }
         // Killing a server takes time, and servers that fail together must not outlive each other.
         for (server, _) in self
             .ensemble
@@ -341,6 +346,7 @@ impl State {
                 self.down |= restart && progress < RESTART_PART;
             }
             Fault::Unplug => (self.unplugged, self.link) = (true, Quality::OUTAGE),
+            Fault::Blackout => self.blacked_out = true,
             Fault::Clock(offset) => self.clock_ms += offset,
             Fault::Stop => self.stopped = true,
             Fault::ReadOnlyDisk => self.read_only = true,

@@ -41,6 +41,7 @@ pub enum Measure {
     Gap,
     Error(String),
     Disconnects,
+    Blackout,
     LostSessions,
     Lock,
     Elections,
@@ -170,6 +171,7 @@ impl Judge<'_> {
 
     fn compare(&mut self, reference: &str, other: &Outcome) {
         let (plan, own, lock_limit) = (self.plan, self.outcome, self.lock_limit());
+        let is_proxied = self.system == System::Proxied;
         let mut check = |measure, label: &str, margin: Margin, figure: &dyn Fn(&Outcome) -> f64| {
             let (ours, theirs) = (figure(own), figure(other));
             if ours > theirs * margin.factor + margin.slack {
@@ -191,7 +193,18 @@ impl Judge<'_> {
             check(Measure::Bulk, "median bulk request in ms", SINGLE_TIME, &|o| o.bulk.median_ms);
         }
         check(Measure::Disconnects, "disconnects", INCIDENTS, &|o| o.incidents.disconnects as f64);
-        check(Measure::LostSessions, "lost sessions", INCIDENTS, &|o| o.incidents.lost_sessions as f64);
+        // In the total, the long blackouts, which no connection survives, would hide the short ones.
+        for (index, blackout) in other.blackouts.iter().enumerate().filter(|(_, it)| it.disconnects == 0) {
+            let label = format!("disconnects in a blackout of {:.0} ms", blackout.length_ms);
+            let count = |o: &Outcome| o.blackouts.get(index).map_or(0.0, |it| it.disconnects as f64);
+            check(Measure::Blackout, &label, INCIDENTS, &count);
+        }
+        // ZooKeeper's late expiry saves sessions in a blackout of about the timeout.
+        let is_marginal =
+            own.blackouts.iter().any(|it| it.length_ms + EXPIRY.slack > milliseconds(plan.timeout));
+        if is_proxied || !is_marginal {
+            check(Measure::LostSessions, "lost sessions", INCIDENTS, &|o| o.incidents.lost_sessions as f64);
+        }
         for code in own.incidents.errors.keys().filter(|&code| !other.incidents.errors.contains_key(code)) {
             let count = |o: &Outcome| o.incidents.errors.get(code).map_or(0.0, |&count| count as f64);
             check(Measure::Error(code.clone()), code, INCIDENTS, &count);
@@ -212,11 +225,10 @@ impl Judge<'_> {
 
 /// Counts the occurrences of conditions that can justify an election.
 fn failures(plan: &Plan) -> u64 {
-    let failures = plan
-        .conditions
-        .iter()
-        .filter(|c| !matches!(c.fault, Fault::Link(_) | Fault::Cpu(_) | Fault::Dns | Fault::Clock(_)));
-    failures.map(|condition| condition.occurrences(plan.length)).sum()
+    let failures = plan.conditions.iter().filter(|c| {
+        !matches!(c.fault, Fault::Link(_) | Fault::Cpu(_) | Fault::Dns | Fault::Clock(_) | Fault::Blackout)
+    });
+    failures.map(|condition| condition.occurrences(plan.length).count() as u64).sum()
 }
 
 /// Counts the conditions that justify one transfer of leadership: those that last, and affect only some servers.
@@ -237,7 +249,7 @@ pub fn rounded(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plans::outcome::Lock;
+    use crate::plans::outcome::{Blackout, Lock};
 
     type Change = fn(&mut Outcome);
 
@@ -258,6 +270,10 @@ mod tests {
             bulk_bytes: 1_000_000,
             catch_up_bytes: 1_100_000,
             extra_peer_bytes: 3_000_000,
+            blackouts: vec![
+                Blackout { length_ms: 2_000.0, disconnects: 0 },
+                Blackout { length_ms: 7_000.0, disconnects: 3 },
+            ],
             lock: lock(10_500.0),
             ..Outcome::default()
         };
@@ -276,13 +292,14 @@ mod tests {
 
     #[test]
     fn each_figure_is_held_against_the_reference() {
-        let changes: [(Measure, Change); 11] = [
+        let changes: [(Measure, Change); 12] = [
             (Measure::Write, |o| o.probes[1].write.median_ms = 201.0),
             (Measure::Read, |o| o.probes[0].read.median_ms = 40.0),
             (Measure::Sync, |o| o.probes[2].sync.median_ms = 40.0),
             (Measure::Gap, |o| o.probes[1].longest_gap_ms = 4_000.0),
             (Measure::Bulk, |o| o.bulk.median_ms = 3_000.0),
             (Measure::Disconnects, |o| o.incidents.disconnects = 1),
+            (Measure::Blackout, |o| o.blackouts[0].disconnects = 1),
             (Measure::LostSessions, |o| o.incidents.lost_sessions = 1),
             (Measure::Error("NoAuth".into()), |o| o.incidents.errors = [("NoAuth".into(), 1)].into()),
             (Measure::Lock, |o| o.lock = lock(15_100.0)),

@@ -1,10 +1,12 @@
 //! The observations of a trial, and the figures that are derived from them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::condition::{Condition, Fault};
 use super::plan::Plan;
 use crate::workload::register::Request;
 use crate::workload::round::Round;
@@ -74,6 +76,9 @@ pub struct Observations {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Incidents {
     pub disconnects: u64,
+    /// The time of each disconnect on the timeline.
+    #[serde(skip)]
+    pub disconnected_at: Vec<Duration>,
     pub lost_sessions: u64,
     /// Requests that ended with their connection or session.
     pub unanswered: u64,
@@ -107,6 +112,13 @@ pub struct Lock {
     pub in_service_ms: f64,
 }
 
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Blackout {
+    pub length_ms: f64,
+    /// From its start until that of the next blackout.
+    pub disconnects: usize,
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
     /// The probe that started on the leader, then those on the followers.
@@ -117,6 +129,8 @@ pub struct Outcome {
     /// Bytes of acknowledged bulk values.
     pub bulk_bytes: u64,
     pub incidents: Incidents,
+    /// Empty if the plan has another condition, which could also cause disconnects.
+    pub blackouts: Vec<Blackout>,
     pub lock: Option<Lock>,
     /// The increase of the epoch.
     pub elections: u64,
@@ -180,10 +194,26 @@ impl Observations {
             bulk_answered: of(Operation::Bulk).filter(|s| s.succeeded && s.returned < end).count(),
             bulk_bytes: self.bulk_bytes,
             incidents: self.incidents.clone(),
+            blackouts: self.blackouts(plan, begin),
             lock: plan.dead_client.then(|| lock(self.lock_free.unwrap_or(self.finished))),
             violations: self.violations.clone(),
             ..Outcome::default()
         }
+    }
+
+    fn blackouts(&self, plan: &Plan, begin: Duration) -> Vec<Blackout> {
+        let [condition @ Condition { fault: Fault::Blackout, .. }] = &plan.conditions[..] else {
+            return Vec::new();
+        };
+        let summarise = |Range { start, end }: Range<Duration>| {
+            let next = condition.next_start(start, plan.length).map_or(Duration::MAX, |next| begin + next);
+            let times = self.incidents.disconnected_at.iter();
+            Blackout {
+                length_ms: milliseconds(end.min(plan.length) - start),
+                disconnects: times.filter(|&at| (begin + start..next).contains(at)).count(),
+            }
+        };
+        condition.occurrences(plan.length).map(summarise).collect()
     }
 }
 
@@ -215,7 +245,7 @@ mod tests {
     use super::*;
 
     /// Summarises ten writes per second for 15 s. They take 10 ms in the calm phase and 40 ms later, and fail during `outage`.
-    fn summary(outage: std::ops::Range<u64>) -> Outcome {
+    fn summary(outage: Range<u64>) -> Outcome {
         let ms = Duration::from_millis;
         let sample = |at| Sample {
             operation: Operation::Write,

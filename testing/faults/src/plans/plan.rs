@@ -78,9 +78,9 @@ pub struct Options {
     dead_client: bool,
     /// Add a condition: slow-disk:sync=200ms, decaying-disk:sync=2s, stalled-disk, full-disk,
     /// link:rtt=80ms,jitter=5ms,loss=1%,rate=1MB, outage, partition:drop=in|out|both,peers=1, half-open, silent-restart, unplug,
-    /// pause, cpu:share=20%, down, dns, clock-ahead:by=1y or clock-back:by=2h. With workloads also stop, read-only-disk, reconfig,
+    /// blackout, pause, cpu:share=20%, down, dns, clock-ahead:by=1y or clock-back:by=2h. With workloads also stop, read-only-disk, reconfig,
     /// corrupt, wipe, restore, lost-writes or forget. Most take on=leader|follower|others|minority|majority|all|free-leader|free-follower,
-    /// at=1s, for=2s and every=8s
+    /// at=1s, for=2s, every=8s and grow=50%
     #[arg(long, value_name = "KIND:KEY=VALUE,...")]
     condition: Vec<Condition>,
     /// Add a load: values:size=1MB, multis:creates=500,size=100B or readers:clients=50,size=100kB. Each takes count=3,
@@ -180,7 +180,9 @@ impl Plan {
     /// Whether the plan needs namespaces and tun devices. A measurement counts the bytes on links, and has its disks in memory.
     pub fn needs_namespaces(&self) -> bool {
         let has_network_fault = self.conditions.iter().any(|condition| condition.fault.is_network());
-        self.measures() || has_network_fault || self.has(Fault::FullDisk) || self.has(Fault::Dns)
+        self.measures()
+            || has_network_fault
+            || [Fault::FullDisk, Fault::Dns, Fault::Blackout].iter().any(|&fault| self.has(fault))
     }
 
     pub fn needs_library(&self) -> bool {

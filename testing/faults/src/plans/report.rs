@@ -148,6 +148,9 @@ const PROBE_ROWS: &[Row] = &[
         count => format!("{} of {count}, {:.0}", o.bulk_answered, o.bulk.median_ms),
     }),
     ("disconnects, lost sessions", |o| format!("{}, {}", o.incidents.disconnects, o.incidents.lost_sessions)),
+    ("disconnects in each blackout", |o| {
+        o.blackouts.iter().map(|it| it.disconnects.to_string()).collect::<Vec<_>>().join(" ")
+    }),
     ("requests without a reply", |o| o.incidents.unanswered.to_string()),
     ("error codes", |o| counts(&o.incidents.errors)),
     ("closed by the proxy", |o| counts(&o.proxy_closes)),

@@ -6,12 +6,18 @@ use fastrand::Rng;
 pub fn plan(seed: u64) -> String {
     let rng = &mut Rng::with_seed(seed);
     let servers = pick(rng, "1 3 3 3 3 5");
-    let mut options = vec![format!("--servers {servers} --timeout {}", pick(rng, "6 10 10"))];
+    let timeout = if rng.u8(..3) == 0 { 6 } else { 10 };
+    let mut options = vec![format!("--servers {servers} --timeout {timeout}")];
     if rng.u8(..4) == 0 {
         options.push("--tls".into());
     }
     if rng.u8(..5) == 0 {
         options.push(format!("--memory {}", pick(rng, "128 256")));
+    }
+    if rng.u8(..10) == 0 {
+        options.push(blackouts(rng, timeout * 1_000));
+        options.push("--load readers:clients=30,size=100B,rest=200ms".into());
+        return options.join(" ");
     }
     if rng.u8(..4) == 0 {
         options.push("--dead-client --seconds 12".into());
@@ -30,6 +36,15 @@ pub fn plan(seed: u64) -> String {
     options.extend(conditions.iter().map(|text| format!("--condition {text},on={}", pick(rng, targets))));
     options.extend(load(rng).map(|text| format!("--load {text}")));
     options.join(" ")
+}
+
+/// Returns four blackouts, each twice as long as the one before. The last takes between half of the timeout and all of it.
+fn blackouts(rng: &mut Rng, timeout_ms: u64) -> String {
+    let first = rng.u64(timeout_ms / 16..=timeout_ms / 8);
+    // TCP's backoff can prolong the silence to twice the blackout.
+    let every = 3 * first;
+    let end = (1 + 2 + 4) * every + 8 * first;
+    format!("--condition blackout:for={first}ms,every={every}ms,grow=100% --seconds {}", end.div_ceil(1_000))
 }
 
 fn disk(rng: &mut Rng) -> String {
@@ -76,7 +91,7 @@ mod tests {
     fn seeds_give_valid_plans_of_every_kind() {
         let plans: String = (0..200).map(|seed| Plan::parse(&plan(seed)).unwrap().to_string()).collect();
         let parts = "servers 1,servers 5,tls,memory,dead-client,slow-,decaying-,stalled-,full-,link,outage,\
-                     pause,cpu,down,values,multis,readers";
+                     blackout,pause,cpu,down,values,multis,readers";
         for part in parts.split(',') {
             assert!(plans.contains(part), "{part}");
         }

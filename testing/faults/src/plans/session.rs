@@ -23,6 +23,14 @@ pub struct Context {
     pub incidents: RefCell<Incidents>,
 }
 
+impl Context {
+    pub fn note_disconnect(&self) {
+        let mut incidents = self.incidents.borrow_mut();
+        incidents.disconnects += 1;
+        incidents.disconnected_at.push(self.timeline.elapsed());
+    }
+}
+
 pub struct Session {
     context: Rc<Context>,
     route: Route,
@@ -93,11 +101,12 @@ async fn observe(context: Rc<Context>, id: zk::SessionId, mut watcher: zk::State
     loop {
         let state = watcher.changed().await;
         context.timeline.record(format!("session {id}: {state:?}"));
-        let mut incidents = context.incidents.borrow_mut();
-        incidents.disconnects += u64::from(was_connected);
+        if was_connected {
+            context.note_disconnect();
+        }
         was_connected = state == zk::SessionState::SyncConnected;
         if state.is_terminated() {
-            incidents.lost_sessions += 1;
+            context.incidents.borrow_mut().lost_sessions += 1;
             return;
         }
     }

@@ -28,16 +28,7 @@ impl Network {
         run("ip", &["link", "add", "bridge", "type", "bridge"])?;
         run("ip", &["address", "add", &format!("{}/24", address(CLIENTS)), "dev", "bridge"])?;
         run("ip", &["link", "set", "bridge", "up"])?;
-        for server in 1..=servers {
-            let (name, link) = (namespace(server), link(server));
-            run("ip", &["netns", "add", &name])?;
-            run("ip", &["link", "add", &link, "type", "veth", "peer", "name", "eth0", "netns", &name])?;
-            run("ip", &["link", "set", &link, "master", "bridge", "up"])?;
-            let address = format!("{}/24", address(server));
-            run("ip", &["-n", &name, "address", "add", &address, "dev", "eth0"])?;
-            run("ip", &["-n", &name, "link", "set", "eth0", "up"])?;
-            run("ip", &["-n", &name, "link", "set", "lo", "up"])?;
-        }
+        (1..=servers).try_for_each(add_host)?;
         Ok(Network { down: BTreeSet::new() })
     }
 
@@ -63,6 +54,18 @@ impl Network {
     }
 }
 
+/// Creates a namespace on the bridge.
+pub fn add_host(host: u8) -> Result<()> {
+    let (name, link) = (namespace(host), link(host));
+    run("ip", &["netns", "add", &name])?;
+    run("ip", &["link", "add", &link, "type", "veth", "peer", "name", "eth0", "netns", &name])?;
+    run("ip", &["link", "set", &link, "master", "bridge", "up"])?;
+    let address = format!("{}/24", address(host));
+    run("ip", &["-n", &name, "address", "add", &address, "dev", "eth0"])?;
+    run("ip", &["-n", &name, "link", "set", "eth0", "up"])?;
+    run("ip", &["-n", &name, "link", "set", "lo", "up"])
+}
+
 /// Starts or ends the loss of all packets between two hosts.
 ///
 /// Each sends to a wrong hardware address. A link that is down or a route that discards would report errors to the sender.
@@ -84,25 +87,22 @@ pub fn black_out(one: u8, other: u8, is_active: bool) -> Result<()> {
     Ok(())
 }
 
-pub fn address(server: u8) -> String {
-    format!("{PREFIX}.{server}")
+pub fn address(host: u8) -> String {
+    format!("{PREFIX}.{host}")
 }
 
-/// The name of a server's namespace.
-pub fn namespace(server: u8) -> String {
-    format!("server-{server}")
+pub fn namespace(host: u8) -> String {
+    format!("host-{host}")
 }
 
-/// Opens a socket or device in a server's namespace, on a short-lived thread.
-pub fn within<T: Send + 'static>(
-    server: u8,
-    open: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    let thread = std::thread::spawn(move || {
-        enter_network_namespace(&File::open(format!("/run/netns/{}", namespace(server)))?)?;
+/// Opens a socket or device, or starts a process, in a host's namespace, on a short-lived thread.
+pub fn within<T: Send>(host: u8, open: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    let inside = || {
+        enter_network_namespace(&File::open(format!("/run/netns/{}", namespace(host)))?)?;
         open()
-    });
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
+    };
+    std::thread::scope(|scope| scope.spawn(inside).join())
+        .unwrap_or_else(|_| Err(io::Error::other("the thread panicked")))
 }
 
 #[cfg(target_os = "linux")]
@@ -118,7 +118,7 @@ fn enter_network_namespace(_: &File) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "network namespaces need Linux"))
 }
 
-/// The bridge's end of a server's link.
-fn link(server: u8) -> String {
-    format!("to-{server}")
+/// The bridge's end of a host's link.
+fn link(host: u8) -> String {
+    format!("to-{host}")
 }

@@ -14,7 +14,7 @@ use crate::{Failure, Result};
 /// Timeout for reading the metrics on a busy machine.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running proxy. It is in the clients' network namespace, and no fault affects it directly.
+/// A running proxy. It is in its clients' network namespace, and no fault affects it directly.
 #[derive(Debug)]
 pub struct SessionProxy {
     pub address: SocketAddr,
@@ -29,14 +29,13 @@ pub struct ProxyCounts {
 }
 
 impl SessionProxy {
-    /// Starts the proxy on free loopback ports, with its log in `dir`.
+    /// Starts the proxy on free loopback ports.
     pub fn start(
         binary: &Path,
         servers: &[SocketAddr],
         client_configuration: Option<&Path>,
-        dir: &Path,
+        log: &Path,
     ) -> Result<SessionProxy> {
-        let log = dir.join("proxy.log");
         let failed = |error| Failure::Run(format!("cannot start the proxy: {error}; see {}", log.display()));
         let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
         let mut child = Command::new(binary)
@@ -46,7 +45,7 @@ impl SessionProxy {
             .env_remove("OSTLER_LOG")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(File::create(&log).map_err(failed)?)
+            .stderr(File::create(log).map_err(failed)?)
             // Keep Ctrl-C from reaching the proxy.
             .process_group(0)
             .spawn()

@@ -62,6 +62,7 @@ pub const CASES: &[(&str, &str)] = &[
          --goal lock",
     ),
     ("lock-restart", "--dead-client --condition down:for=1s --servers 1 --timeout 30 --goal lock"),
+    ("two-proxies", "--moving-client --timeout 30"),
     ("distant-leader", "--condition link:on=leader,rtt=80ms --seconds 35 --goal placed,connected"),
     ("throttled-leader", "--condition cpu:on=leader,share=20% --seconds 35 --goal placed,connected"),
     ("lossy-leader", "--condition link:on=leader,loss=10% --seconds 35 --goal placed"),

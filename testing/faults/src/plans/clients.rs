@@ -1,17 +1,19 @@
-//! The clients of a trial: a probe with small requests on each server, the bulk loads, and the holder of a lock.
+//! The clients of a trial: a probe with small requests on each server, the bulk loads, and the holders of locks.
 
 use std::cell::{Cell, RefCell};
 use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use zookeeper_client as zk;
 
 use super::load::{Kind, Load};
+use super::moving_client::MovingClient;
 use super::outcome::{Observations, Operation, Phases, Sample};
 use super::plan::Plan;
+use super::route::Endpoints;
 use super::session::{Context, Session};
 use crate::ensemble::RECOVERY_TIMEOUT;
 use crate::workload::register::{Input, Output, Request};
@@ -30,9 +32,15 @@ const LOCK_PATIENCE: u32 = 3;
 const BULK_DELAY: Duration = Duration::from_millis(300);
 
 /// Connects all clients, announces the phases, and runs until each probe has written again after the fault phase.
-pub async fn run(plan: &Plan, context: Context, announce: impl FnOnce(Phases)) -> Result<Observations> {
+/// `first_host` has the endpoints at which the moving client starts, if the plan has one.
+pub async fn run(
+    plan: &Plan,
+    context: Context,
+    first_host: Option<Endpoints>,
+    announce: impl FnOnce(Phases),
+) -> Result<Observations> {
     let context = Rc::new(context);
-    let sessions = timeout(RECOVERY_TIMEOUT, Sessions::open(plan, &context))
+    let sessions = timeout(RECOVERY_TIMEOUT, Sessions::open(plan, &context, first_host))
         .await
         .unwrap_or_else(|late| Err(late.into()));
     let sessions = sessions.map_err(|error| Failure::Run(format!("cannot set up the clients: {error}")))?;
@@ -53,9 +61,14 @@ pub async fn run(plan: &Plan, context: Context, announce: impl FnOnce(Phases)) -
     for (index, session) in sessions.bulk {
         tasks.spawn_local(clients.clone().bulk(index, plan.loads[index].clone(), session));
     }
+    let moving = sessions.moving.map(|client| spawn_local(client.run(phases)));
     let finish = async {
         if let Some(holder) = sessions.holder {
             clients.die(holder).await?;
+        }
+        if let Some(moving) = moving {
+            let violations = moving.await.map_err(|error| Failure::Run(error.to_string()))??;
+            clients.seen.borrow_mut().violations.extend(violations);
         }
         // The tasks return their sessions, which stay open until all have finished.
         tasks.join_all().await;
@@ -81,10 +94,15 @@ struct Sessions {
     /// Each with the index of its load.
     bulk: Vec<(usize, Session)>,
     holder: Option<Session>,
+    moving: Option<MovingClient>,
 }
 
 impl Sessions {
-    async fn open(plan: &Plan, context: &Rc<Context>) -> std::result::Result<Sessions, Box<dyn Error>> {
+    async fn open(
+        plan: &Plan,
+        context: &Rc<Context>,
+        first_host: Option<Endpoints>,
+    ) -> std::result::Result<Sessions, Box<dyn Error>> {
         let mut sessions = Sessions::default();
         let last = usize::from(plan.servers) - 1;
         for index in 0..=last {
@@ -103,6 +121,9 @@ impl Sessions {
         if plan.dead_client {
             let holder = sessions.holder.insert(Session::open(context, last).await?).client().await;
             holder.create(LOCK, &[], &zk::CreateMode::Ephemeral.with_acls(zk::Acls::anyone_all())).await?;
+        }
+        if let Some(endpoints) = first_host {
+            sessions.moving = Some(MovingClient::open(plan, context, &endpoints).await?);
         }
         Ok(sessions)
     }

@@ -12,6 +12,7 @@ pub mod links;
 mod load;
 mod mixes;
 mod monitor;
+mod moving_client;
 mod outcome;
 pub mod parameters;
 pub mod plan;

@@ -76,6 +76,9 @@ pub struct Options {
     /// Let a client that holds a lock die at the start of the fault phase
     #[arg(long)]
     dead_client: bool,
+    /// Let a client that holds a lock send a delete from a host that is cut off, and resume its session from another
+    #[arg(long)]
+    moving_client: bool,
     /// Add a condition: slow-disk:sync=200ms, decaying-disk:sync=2s, stalled-disk, full-disk,
     /// link:rtt=80ms,jitter=5ms,loss=1%,rate=1MB, outage, partition:drop=in|out|both,peers=1, half-open, silent-restart, unplug,
     /// blackout, pause, cpu:share=20%, down, dns, clock-ahead:by=1y or clock-back:by=2h. With workloads also stop, read-only-disk, reconfig,
@@ -116,6 +119,7 @@ pub struct Plan {
     pub tls: bool,
     pub memory_mib: Option<u64>,
     pub dead_client: bool,
+    pub moving_client: bool,
     pub conditions: Vec<Condition>,
     pub loads: Vec<Load>,
     pub goals: Vec<Goal>,
@@ -136,6 +140,7 @@ impl Plan {
             tls: false,
             memory_mib: None,
             dead_client: false,
+            moving_client: false,
             conditions: Vec::new(),
             loads: Vec::new(),
             goals: Vec::new(),
@@ -156,6 +161,7 @@ impl Plan {
         self.tls |= options.tls;
         self.memory_mib = options.memory.or(self.memory_mib);
         self.dead_client |= options.dead_client;
+        self.moving_client |= options.moving_client;
         self.conditions.extend_from_slice(&options.condition);
         self.loads.extend_from_slice(&options.load);
         self.goals.extend_from_slice(&options.goal);
@@ -216,9 +222,13 @@ impl Plan {
             return Err(format!("--timeout must be in {timeouts:?}"));
         }
         if !self.measures()
-            && (self.tls || self.dead_client || !self.loads.is_empty() || !self.goals.is_empty())
+            && (self.tls
+                || self.dead_client
+                || self.moving_client
+                || !self.loads.is_empty()
+                || !self.goals.is_empty())
         {
-            return Err("--workload excludes --tls, --dead-client, --load and --goal".into());
+            return Err("--workload excludes --tls, --dead-client, --moving-client, --load and --goal".into());
         }
         if self.settings.iter().any(|setting| setting.contains(char::is_whitespace)) {
             return Err("--set takes no spaces".into());
@@ -265,6 +275,7 @@ impl fmt::Display for Plan {
         write!(f, "--servers {} --seconds {seconds} --timeout {timeout}", self.servers)?;
         f.write_str(if self.tls { " --tls" } else { "" })?;
         f.write_str(if self.dead_client { " --dead-client" } else { "" })?;
+        f.write_str(if self.moving_client { " --moving-client" } else { "" })?;
         self.memory_mib.iter().try_for_each(|limit| write!(f, " --memory {limit}"))?;
         if !self.measures() {
             let workloads: Vec<_> = self.workloads.iter().map(name).collect();
@@ -311,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_plan_prints_the_options_that_reproduce_it() {
-        let text = "--servers 5 --seconds 9 --timeout 6 --tls --dead-client --memory 128 \
+        let text = "--servers 5 --seconds 9 --timeout 6 --tls --dead-client --moving-client --memory 128 \
                     --condition outage:for=2s --load values:size=1MB --goal no-election";
         assert_eq!(Plan::parse(text).unwrap().to_string(), text);
         let text = "--servers 3 --seconds 9 --timeout 2 --workload set,lock --clients 2 --client own --rng-seed 7 \

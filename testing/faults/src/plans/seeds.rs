@@ -22,6 +22,9 @@ pub fn plan(seed: u64) -> String {
     if rng.u8(..4) == 0 {
         options.push("--dead-client --seconds 12".into());
     }
+    if rng.u8(..4) == 0 {
+        options.push("--moving-client".into());
+    }
     let (mut conditions, targets) = if servers == "1" {
         (vec![disk(rng), process(rng)], "all")
     } else {
@@ -91,7 +94,7 @@ mod tests {
     fn seeds_give_valid_plans_of_every_kind() {
         let plans: String = (0..200).map(|seed| Plan::parse(&plan(seed)).unwrap().to_string()).collect();
         let parts = "servers 1,servers 5,tls,memory,dead-client,slow-,decaying-,stalled-,full-,link,outage,\
-                     blackout,pause,cpu,down,values,multis,readers";
+                     blackout,moving-client,pause,cpu,down,values,multis,readers";
         for part in parts.split(',') {
             assert!(plans.contains(part), "{part}");
         }

@@ -1,6 +1,7 @@
 //! A trial: one plan on one system, in a process of its own, with namespaces if the plan needs them.
 
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc;
@@ -15,6 +16,7 @@ use super::diagnosis::Truth;
 use super::injector::Injector;
 use super::links::Links;
 use super::monitor::{self, Monitor};
+use super::moving_client::FIRST_HOST;
 use super::outcome::{Outcome, milliseconds};
 use super::plan::Plan;
 use super::porcupine;
@@ -27,7 +29,7 @@ use crate::session_proxy::{ProxyCounts, SessionProxy};
 use crate::timeline::Timeline;
 use crate::workload::register::{self, Request};
 use crate::workload::round::{Load, block_on};
-use crate::{Failure, Result, isolation, trees};
+use crate::{Failure, Result, isolation, network, trees};
 
 pub const INPUT: &str = "trial.json";
 pub const OUTPUT: &str = "outcome.json";
@@ -87,18 +89,17 @@ impl Trial {
         if tls.is_some() {
             addresses.iter_mut().for_each(|address| address.set_port(tls::PORT));
         }
-        let configuration = tls.as_ref().map(|tls| tls.client_configuration.as_path());
-        let start_proxy = || SessionProxy::start(self.program.binary(), &addresses, configuration, dir);
-        let proxy = self.proxied.then(start_proxy).transpose()?;
-        let endpoints = match &proxy {
-            Some(proxy) => Endpoints { addresses: vec![proxy.address], tls: None },
-            None => Endpoints { addresses, tls: tls.map(|tls| tls.connector) },
+        let (endpoints, proxy) = self.endpoints(&addresses, tls.as_ref(), None, &dir.join("proxy.log"))?;
+        let add_first_host = || {
+            network::add_host(FIRST_HOST)?;
+            self.endpoints(&addresses, tls.as_ref(), Some(FIRST_HOST), &dir.join("first-proxy.log"))
         };
+        let (first_host, _first_proxy) = self.plan.moving_client.then(add_first_host).transpose()?.unzip();
 
         let mut outcome = Outcome::default();
         let checked = if self.plan.measures() {
             let history;
-            (outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints)?;
+            (outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints, first_host)?;
             self.check(&mut ensemble, &history, dir, &mut outcome)
         } else {
             self.run_workloads(&mut ensemble, &links, &roles, proxy.as_ref(), dir, &mut outcome)
@@ -116,6 +117,28 @@ impl Trial {
             ensemble.keep_data();
         }
         Ok(outcome)
+    }
+
+    /// Returns the endpoints for the clients on a host, and starts its proxy if the system has one.
+    fn endpoints(
+        &self,
+        servers: &[SocketAddr],
+        tls: Option<&Tls>,
+        host: Option<u8>,
+        log: &Path,
+    ) -> Result<(Endpoints, Option<SessionProxy>)> {
+        if !self.proxied {
+            let tls = tls.map(|tls| tls.connector.clone());
+            return Ok((Endpoints { addresses: servers.to_vec(), tls, host }, None));
+        }
+        let configuration = tls.map(|tls| tls.client_configuration.as_path());
+        let start = || SessionProxy::start(self.program.binary(), servers, configuration, log);
+        let proxy = match host {
+            Some(host) => network::within(host, || Ok(start()))
+                .map_err(|error| Failure::Run(format!("cannot enter a namespace: {error}")))??,
+            None => start()?,
+        };
+        Ok((Endpoints { addresses: vec![proxy.address], tls: None, host }, Some(proxy)))
     }
 
     /// Runs the workloads through the fault phase and the recovery, and checks their histories.
@@ -156,6 +179,7 @@ impl Trial {
         links: &Links,
         roles: &[usize],
         endpoints: Endpoints,
+        first_host: Option<Endpoints>,
     ) -> Result<(Outcome, Vec<Request>)> {
         let (plan, timeline, addresses) =
             (self.plan.clone(), ensemble.timeline.clone(), ensemble.addresses());
@@ -175,7 +199,7 @@ impl Trial {
         };
         let (announce, announced) = mpsc::channel();
         let clients = std::thread::spawn(move || {
-            block_on(clients::run(&plan, context, |phases| _ = announce.send(phases)))
+            block_on(clients::run(&plan, context, first_host, |phases| _ = announce.send(phases)))
         });
         let panicked = || Failure::Run("the clients' thread panicked".into());
         let Ok(phases) = announced.recv() else {

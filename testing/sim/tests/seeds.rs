@@ -68,7 +68,7 @@ fn clients_of_servers_that_stay_do_not_notice_a_change_of_leader() {
 
 #[test]
 fn proxies_move_sessions_and_replay_their_requests() {
-    let options = Options::of(Scenario::Chaos, 34);
+    let options = Options::of(Scenario::Chaos, 35);
     assert!(options.is_proxied);
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
     for what in ["moved: connection_lost", "moved: rebalanced", "replayed reads", "replayed writes"] {

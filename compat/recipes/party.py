@@ -83,6 +83,8 @@ def work(client, case, path, rounds, contenders):
             mark(client, here + "-before")
             barrier.enter()
             expect("entered", marks(client, here + "-before"), contenders)
+            # kazoo's enter waits forever if another member begins to leave before it has listed the members.
+            meet(client, here + "-entered", contenders)
             mark(client, here + "-after")
             barrier.leave()
             expect("left", marks(client, here + "-after"), contenders)

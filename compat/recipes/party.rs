@@ -120,6 +120,7 @@ impl Case {
                     mark(client, &format!("{here}-before")).await?;
                     let entered = DoubleBarrier::new(client, &here, *contenders).enter().await?;
                     expect("entered", marks(client, &format!("{here}-before")).await?, *contenders)?;
+                    meet(client, &format!("{here}-entered"), *contenders).await?;
                     mark(client, &format!("{here}-after")).await?;
                     entered.leave().await?;
                     expect("left", marks(client, &format!("{here}-after")).await?, *contenders)?;

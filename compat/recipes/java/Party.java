@@ -130,6 +130,7 @@ final class Party {
                     mark(here + "-before");
                     barrier.enter();
                     expect("entered", marks(here + "-before"), contenders);
+                    meet(here + "-entered");
                     mark(here + "-after");
                     barrier.leave();
                     expect("left", marks(here + "-after"), contenders);

@@ -236,6 +236,13 @@ impl Ensemble {
         wait_for(&format!("{text:?} in the log of server {id}"), || self.log(id).contains(text));
     }
 
+    /// Waits until these servers have stored the secret on which the members agree.
+    pub fn wait_for_secret(&self, ids: &[u8]) {
+        wait_for("the secret", || {
+            ids.iter().all(|&id| self.data_dir(id).join("ostler/quorum-secret").exists())
+        });
+    }
+
     pub fn signal(&self, id: u8, signal: Signal) {
         kill_process(Pid::from_child(&self.running[&id]), signal).unwrap();
     }

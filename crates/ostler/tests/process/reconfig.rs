@@ -167,6 +167,8 @@ fn a_dead_server_is_replaced_under_its_id_and_under_another() {
         assert!(ensemble.client(3).await.exists("/kept", false).await.unwrap().is_some());
     });
     ensemble.wait_until_all_vote();
+    // Without it, the others would refuse this server's connections instead of reporting its removal.
+    ensemble.wait_for_secret(&[3]);
 
     ensemble.kill(3);
     ensemble.configure(4, &[(1, "participant"), (2, "participant"), (4, "participant")], "");

@@ -179,7 +179,15 @@ impl Notes {
 /// Formats the notes as `srvr` lines.
 impl fmt::Display for Notes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.classified().try_for_each(|(class, text)| f.write_str(&class.line(text)))
+        self.classified().try_for_each(|(class, text)| {
+            let name = match class {
+                Class::Trouble => "Trouble",
+                Class::Warning => "Warning",
+                Class::Sessions => "Sessions",
+                Class::Members => "Members",
+            };
+            writeln!(f, "{name}: {}", line_text::encode(text))
+        })
     }
 }
 

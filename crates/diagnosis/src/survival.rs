@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::member_report::MemberReport;
 use crate::format::{Several, counted};
+use crate::health::note::Note;
 use crate::health::wording::warns_of_stalled_disk;
 use crate::health::{Server, Service, listed};
 
@@ -29,6 +30,28 @@ pub enum Fault {
     Lagging,
 }
 
+/// What is known about one member.
+pub struct MemberState<'a> {
+    pub id: i64,
+    pub server: &'a Server,
+    pub notes: &'a [Note],
+    /// Releases before 0.5.0 have none.
+    pub report: Option<&'a MemberReport>,
+}
+
+impl MemberState<'_> {
+    fn fault(&self) -> Option<Fault> {
+        match (&self.server.service, self.report) {
+            (Service::Silent | Service::Untold { .. }, _) => Some(Fault::Unreachable),
+            (Service::No { .. } | Service::ReadOnly, _) => Some(Fault::NotServing),
+            (Service::Full { .. }, Some(report)) => {
+                (!report.survival.voters.contains_key(&report.server)).then_some(Fault::Joining)
+            }
+            (Service::Full { .. }, None) => warns_of_stalled_disk(self.notes).then_some(Fault::Lagging),
+        }
+    }
+}
+
 /// The voters of an ensemble and the links between them. A link works unless it is known to be broken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survival {
@@ -43,25 +66,13 @@ impl Survival {
         Survival { voters: voters.into_iter().collect(), leader, broken_links: BTreeSet::new() }
     }
 
-    /// Combines the statuses of all members, each with its id. A fault counts if any of them reports it.
-    pub fn of_members(members: &[(i64, &Server, Option<&MemberReport>)]) -> Survival {
-        let fault = |server: &Server, report: Option<&MemberReport>| match server.service {
-            Service::Silent | Service::Untold { .. } => Some(Fault::Unreachable),
-            Service::No { .. } | Service::ReadOnly => Some(Fault::NotServing),
-            Service::Full { .. } => match report {
-                Some(report) => {
-                    (!report.survival.voters.contains_key(&report.server)).then_some(Fault::Joining)
-                }
-                None => warns_of_stalled_disk(&server.notes).then_some(Fault::Lagging),
-            },
-        };
-        let voters = || members.iter().filter(|(_, server, _)| server.votes);
-        let leader = voters().find(|(_, server, _)| server.service == Service::Full { leads: true });
-        let mut all = Survival::new(
-            voters().map(|&(id, server, report)| (id, fault(server, report))),
-            leader.map(|&(id, ..)| id),
-        );
-        for MemberReport { server, survival, .. } in members.iter().filter_map(|&(.., report)| report) {
+    /// Combines the states of all members. A fault counts if any of them reports it.
+    pub fn of_members(members: &[MemberState<'_>]) -> Survival {
+        let voters = || members.iter().filter(|member| member.server.votes);
+        let leader = voters().find(|member| member.server.service == Service::Full { leads: true });
+        let mut all =
+            Survival::new(voters().map(|member| (member.id, member.fault())), leader.map(|member| member.id));
+        for MemberReport { server, survival, .. } in members.iter().filter_map(|member| member.report) {
             for (&voter, &fault) in &survival.voters {
                 match fault {
                     // Other servers may still reach it.

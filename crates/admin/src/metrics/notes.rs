@@ -60,15 +60,10 @@ impl Metrics {
     pub(crate) fn notes(&self) -> Vec<Note> {
         let mut notes = Vec::from_iter(self.trouble().map(Trouble::note));
         for slowdown in self.slowdowns() {
-            let kind = if slowdown.delays_requests { Kind::SlowRequests } else { Kind::SlowDisk };
-            let mut note =
-                Note { remedy: slowdown.remedy.clone(), ..Note::with_message(kind, &slowdown.condition()) };
-            if slowdown.delays_requests && slowdown.is_severe {
-                note.severity = Level::Critical;
-                if slowdown.duration_ms >= STALLED_MS && notes.iter().all(|note| note.class != Class::Trouble)
-                {
-                    note.class = Class::Trouble;
-                }
+            let mut note = slowdown.note();
+            let is_stalled = note.severity == Level::Critical && slowdown.duration_ms >= STALLED_MS;
+            if is_stalled && notes.iter().all(|note| note.class != Class::Trouble) {
+                note.class = Class::Trouble;
             }
             notes.push(note);
         }

@@ -1,7 +1,7 @@
 //! Summarizes server states with the same health messages as the console.
 
-use ostler_diagnosis::health::note::{self, Class, Note};
-use ostler_diagnosis::health::{Health, Name, Scope, Server, Service};
+use ostler_diagnosis::health::note::{Class, Note};
+use ostler_diagnosis::health::{Health, Name, Notes, Scope, Server, Service};
 
 use super::stats::{Mode, ServerStats};
 use super::{ServerStatus, State};
@@ -38,7 +38,7 @@ pub(super) fn notes_of(answer: &ServerStatus) -> &[Note] {
     answer.state.stats().map_or(&[], |stats| &stats.notes)
 }
 
-/// Converts a server's status into the input of `ostler_diagnosis`.
+/// Converts a server's status, without its [notes](notes_of), into the input of `ostler_diagnosis`.
 pub(super) fn to_diagnosis(answer: &ServerStatus) -> Server {
     let ServerStatus { member, state } = answer;
     let stats = state.stats();
@@ -55,7 +55,7 @@ pub(super) fn to_diagnosis(answer: &ServerStatus) -> Server {
             State::Unreachable { .. } => Service::Silent,
         },
         zxid: stats.map(|stats| stats.zxid.0),
-        notes: note::texts(notes_of(answer)),
+        notes: Notes::default(),
     }
 }
 

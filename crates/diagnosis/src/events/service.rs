@@ -8,7 +8,8 @@ use super::observation::{Fact, Observation};
 use super::outages::Evidence;
 use super::{Event, Kind, Level, Span};
 use crate::format::server_list;
-use crate::health::{SLOW_REQUESTS, VERY_SLOW_REQUESTS, sentence};
+use crate::health::note::{self, Note};
+use crate::health::{self, SLOW_REQUESTS, VERY_SLOW_REQUESTS, sentence};
 
 /// A shorter episode beside a longer one is not shown.
 const BRIEF_MS: i64 = 2_000;
@@ -34,12 +35,21 @@ pub struct Slowdown {
 impl Slowdown {
     /// Returns the finding as a clause.
     pub fn condition(&self) -> String {
-        let Slowdown { cause, figures, .. } = self;
-        match (self.delays_requests, self.is_severe) {
-            (false, _) => format!("{cause} ({figures})"),
-            (true, false) => format!("{SLOW_REQUESTS}: {cause} ({figures})"),
-            (true, true) => format!("{VERY_SLOW_REQUESTS}: {cause} ({figures})"),
+        self.note().finding()
+    }
+
+    #[doc(hidden)]
+    pub fn note(&self) -> Note {
+        let Slowdown { cause, figures, remedy, .. } = self;
+        if !self.delays_requests {
+            return Note::new(note::Kind::SlowDisk, format!("{cause} ({figures})"), remedy);
         }
+        let (effect, severity) = match self.is_severe {
+            true => (VERY_SLOW_REQUESTS, health::Level::Critical),
+            false => (SLOW_REQUESTS, health::Level::Warning),
+        };
+        let note = Note::new(note::Kind::SlowRequests, format!("{effect}: {cause}"), remedy);
+        Note { severity, figures: figures.clone(), ..note }
     }
 
     /// Whether both belong to one event.

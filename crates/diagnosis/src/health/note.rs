@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Level, Notes, Problem, Server, line_text, sentence, wording};
+use super::{Level, Notes, Problem, Server, sentence, wording};
 
 /// Starts the line of `srvr` that has a [tag](Note::tag) for each of the following notes.
 const TAGS: &str = "Note kinds: ";
@@ -39,18 +39,6 @@ pub enum Class {
     Warning,
     Sessions,
     Members,
-}
-
-impl Class {
-    pub(super) fn line(self, text: &str) -> String {
-        let name = match self {
-            Class::Trouble => "Trouble",
-            Class::Warning => "Warning",
-            Class::Sessions => "Sessions",
-            Class::Members => "Members",
-        };
-        format!("{name}: {}\n", line_text::encode(text))
-    }
 }
 
 /// Each kind with its name in `srvr`, and its usual class and severity. The names are an interface.
@@ -180,12 +168,10 @@ impl fmt::Display for Note {
 
 /// Formats the notes as the last lines of `srvr`. Servers send them to each other in the same form.
 pub fn to_lines(notes: &[Note]) -> String {
-    let mut notes: Vec<&Note> = notes.iter().collect();
-    notes.sort_by_key(|note| note.class);
-    let tags: Vec<String> = notes.iter().map(|note| note.tag()).collect();
-    let line = |note: &&Note| note.class.line(&note.to_string());
-    let tags = (!tags.is_empty()).then(|| format!("{TAGS}{}\n", tags.join(" ")));
-    tags.into_iter().chain(notes.iter().map(line)).collect()
+    let mut sorted: Vec<&Note> = notes.iter().collect();
+    sorted.sort_by_key(|note| note.class);
+    let tags: Vec<String> = sorted.into_iter().map(Note::tag).collect();
+    if tags.is_empty() { String::new() } else { format!("{TAGS}{}\n{}", tags.join(" "), texts(notes)) }
 }
 
 /// Reads the notes in a `srvr` response of any release.
@@ -249,8 +235,7 @@ mod tests {
                 let (lines, mut sorted) = (to_lines(&notes), notes.to_vec());
                 sorted.sort_by_key(|note| note.class);
                 assert_eq!(from_lines(&format!("Mode: leader\n{lines}")), sorted, "{lines}");
-                // Earlier releases read the lines after the first.
-                assert_eq!(lines.split_once('\n').unwrap().1, texts(&notes).to_string());
+                assert_eq!(Notes::read(&lines), texts(&notes), "what earlier releases read");
                 assert!(lines.lines().all(|line| line.matches(':').count() == 1 && !line.contains("leader")));
             }
         }

@@ -1,6 +1,5 @@
 use super::*;
-use crate::health::Name;
-use crate::health::Notes;
+use crate::health::{Name, Notes, note};
 
 /// A model of Raft's rules. Sets of voters are bit masks.
 struct Model {
@@ -100,11 +99,17 @@ fn the_reports_of_all_members_are_combined() {
     let of = |lines: [&str; 3]| {
         let answers = [1, 2, 3].map(|id| {
             let answer = format!("Cluster: 0x1\nServer id: {id}\nDurable: 0x1\n{}\n", lines[id as usize - 1]);
-            let (service, notes) = (Service::Full { leads: id == 1 }, Notes::read(&answer));
+            let (service, notes) = (Service::Full { leads: id == 1 }, Notes::default());
             let server = Server { name: Name::Number(id), votes: true, service, zxid: None, notes };
-            (id, server, MemberReport::read(&answer))
+            (id, server, note::from_lines(&answer), MemberReport::read(&answer))
         });
-        let survival = Survival::of_members(&answers.each_ref().map(|it| (it.0, &it.1, it.2.as_ref())));
+        let members = answers.each_ref().map(|(id, server, notes, report)| MemberState {
+            id: *id,
+            server,
+            notes,
+            report: report.as_ref(),
+        });
+        let survival = Survival::of_members(&members);
         [1, 2, 3].map(|id| survival.can_stop(id))
     };
     let well = "Voters: 1, 2, 3";

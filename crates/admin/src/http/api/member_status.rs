@@ -111,7 +111,7 @@ impl MemberStatus {
         note::from_lines(&self.notes)
     }
 
-    /// Converts this status to the input of the health evaluation.
+    /// Converts this status, without its [notes](Self::notes), to the input of the health evaluation.
     pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
             None => Service::No { reason: self.reason.clone() },
@@ -119,7 +119,7 @@ impl MemberStatus {
             Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
         };
         let zxid = Some(self.zxid as u64);
-        Server { name: Name::Number(self.server), votes, service, zxid, notes: Notes::read(&self.notes) }
+        Server { name: Name::Number(self.server), votes, service, zxid, notes: Notes::default() }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ostler_diagnosis::health::note::{Kind, Note};
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
-use ostler_diagnosis::survival::{MemberReport, Survival};
+use ostler_diagnosis::survival::{MemberReport, MemberState, Survival};
 use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
@@ -210,7 +210,7 @@ impl Overview {
         }
         let newest = answers.iter().map(MemberStatus::zxid).max().unwrap_or_default();
         let links = links(&members, &answers);
-        let survival = survival(&members, &health_input, &answers, &links);
+        let survival = survival(&members, &health_input, &notes, &answers, &links);
         Overview {
             now_ms: clock::wall_ms(),
             server: context.server.server_id(),
@@ -259,18 +259,23 @@ fn backup(statuses: &[MemberStatus]) -> Option<BackupState> {
     Some(BackupState { archived_ms, ..states.max_by_key(|state| state.snapshot_ms)?.clone() })
 }
 
-/// `servers` has an entry for each of `members`.
+/// `servers` and `notes` have an entry for each of `members`.
 fn survival(
     members: &[ConfiguredMember],
     servers: &[health::Server],
+    notes: &[Vec<Note>],
     statuses: &[MemberStatus],
     links: &[Link],
 ) -> Survival {
     let report = |id: i64| MemberReport::read(&statuses.iter().find(|status| status.server == id)?.member);
     let reports: Vec<_> = members.iter().map(|member| report(member.id)).collect();
-    let all = members.iter().zip(servers).zip(&reports);
-    let all: Vec<_> = all.map(|((member, server), report)| (member.id, server, report.as_ref())).collect();
-    let mut survival = Survival::of_members(&all);
+    let state = |at: usize| MemberState {
+        id: members[at].id,
+        server: &servers[at],
+        notes: &notes[at],
+        report: reports[at].as_ref(),
+    };
+    let mut survival = Survival::of_members(&Vec::from_iter((0..members.len()).map(state)));
     links.iter().filter(|link| !link.connected).for_each(|link| survival.break_link(link.from, link.to));
     survival
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ostler_diagnosis::survival::{Fault, Survival};
+use ostler_diagnosis::survival::{Fault, MemberState, Survival};
 
-use super::super::health::to_diagnosis;
+use super::super::health::{notes_of, to_diagnosis};
 use super::super::stats::{Mode, ServerStats, Zxid};
 use super::super::{ServerStatus, ask};
 use crate::access::Access;
@@ -65,7 +65,10 @@ impl Sample {
         for (at, stats) in self.others().filter(|&(at, _)| self.answers[at].member.role.is_none()) {
             servers[at].votes = stats.mode != Mode::Observer;
         }
-        let member = |(at, server)| (self.id(at), server, self.answers[at].state.report());
+        let member = |(at, server)| {
+            let answer: &ServerStatus = &self.answers[at];
+            MemberState { id: self.id(at), server, notes: notes_of(answer), report: answer.state.report() }
+        };
         let mut survival = Survival::of_members(&Vec::from_iter(servers.iter().enumerate().map(member)));
         for (at, stats) in self.others() {
             let faults = [

@@ -10,16 +10,20 @@ const copies = {
   "preact.js": "preact/dist/preact.mjs",
   "hooks.js": "preact/hooks/dist/hooks.mjs",
   "htm.js": "htm/dist/htm.mjs",
+  "diff-array.js": "diff/libesm/diff/array.js",
+  "diff-base.js": "diff/libesm/diff/base.js",
+  "diff-yield.js": "diff/libesm/util/yield.js",
   "text.woff2": `${fonts}-next/files/atkinson-hyperlegible-next-latin-wght-normal.woff2`,
   "mono.woff2": `${fonts}-mono/files/atkinson-hyperlegible-mono-latin-wght-normal.woff2`,
   "LICENSE-preact": "preact/LICENSE",
   "LICENSE-htm": "htm/LICENSE",
+  "LICENSE-diff": "diff/LICENSE",
   "LICENSE-atkinson-hyperlegible": `${fonts}-next/LICENSE`,
   "LICENSE-atkinson-hyperlegible-mono": `${fonts}-mono/LICENSE`,
 };
 
 /**
- * Returns a file's contents, with bare imports rewritten to relative URLs for browsers.
+ * Returns a file's contents, with its imports rewritten to the names of the copies.
  * @param {string} name
  * @returns {Buffer}
  */
@@ -29,6 +33,8 @@ function copy(name) {
   const text = original
     .toString()
     .replace('from"preact"', 'from"./preact.js"')
+    .replace("from './base.js'", "from './diff-base.js'")
+    .replace("from '../util/yield.js'", "from './diff-yield.js'")
     .replace(/\n\/\/# sourceMappingURL=.*\n?$/, "\n");
   return Buffer.from(text);
 }

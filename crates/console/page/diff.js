@@ -1,4 +1,5 @@
 // Shows the lines in which two texts differ.
+import { diffArrays } from "./vendor/diff-array.js";
 import { useLayoutEffect, useMemo, useRef } from "./vendor/hooks.js";
 import { plural } from "./format.js";
 import { html } from "./html.js";
@@ -8,8 +9,8 @@ import { UserText } from "./parts.js";
 
 /** Number of unchanged lines shown on each side of a change. */
 const CONTEXT = 3;
-/** Limit on the comparisons that align the lines, enough for about 3,000 changes. Beyond it, all lines count as replaced. */
-const MAX_STEPS = 6_000_000;
+/** Limits on the search that aligns the lines, which blocks the page. Beyond them, all lines between the common ends count as replaced. */
+const LIMITS = { maxEditLength: 3_000, timeout: 2_000 };
 
 /** Takes the focus, so that the keyboard scrolls it and a second Enter does not submit a form. @param {{ before: string, after: string }} properties */
 export function Diff({ before, after }) {
@@ -45,42 +46,6 @@ function commonEnds(a, b) {
 }
 
 /**
- * Returns a sign for each line of a shortest edit from `a` to `b`, by the algorithm of Myers.
- * @param {string[]} a
- * @param {string[]} b
- * @returns {Line["sign"][] | undefined}
- */
-function shortestEdit(a, b) {
-  // reached[edits][added] is the number of lines of `a` that so many edits, of which so many add a line, can pass.
-  const reached = /** @type {Int32Array[]} */ ([]);
-  const lastEdit = (/** @type {number} */ edits, /** @type {number} */ added) => {
-    const [byAdding, byRemoving] = [reached[edits - 1]?.[added - 1] ?? -1, (reached[edits - 1]?.[added] ?? -1) + 1];
-    return byAdding >= byRemoving ? { isAdded: true, from: byAdding } : { isAdded: false, from: byRemoving };
-  };
-  for (let [edits, steps] = [0, 0]; steps < MAX_STEPS; edits += 1) {
-    const row = new Int32Array(edits + 1);
-    reached.push(row);
-    for (let added = 0; added <= edits; added += 1) {
-      const [{ from }, shift] = [lastEdit(edits, added), 2 * added - edits];
-      let i = from;
-      while (i < a.length && a[i] === b[i + shift]) i += 1;
-      row[added] = i;
-      steps += 1 + i - from;
-      if (i !== a.length || i + shift !== b.length) continue;
-      const signs = /** @type {Line["sign"][]} */ ([]);
-      for (; edits >= 0; edits -= 1) {
-        const { isAdded, from } = lastEdit(edits, added);
-        for (let kept = reached[edits]?.[added] ?? 0; kept > from; kept -= 1) signs.push(" ");
-        if (edits > 0) signs.push(isAdded ? "+" : "-");
-        if (isAdded) added -= 1;
-      }
-      return signs.reverse();
-    }
-  }
-  return undefined;
-}
-
-/**
  * @param {string[]} before
  * @param {string[]} after
  * @returns {Line[]}
@@ -90,13 +55,7 @@ function compare(before, after) {
   const [a, b] = [before.slice(start, before.length - end), after.slice(start, after.length - end)];
   /** @type {(sign: Line["sign"]) => (text: string) => Line} */
   const signed = (sign) => (text) => ({ sign, text });
-  let [i, j] = [0, 0];
-  const aligned = shortestEdit(a, b)?.map((sign) => {
-    const text = (sign === "-" ? a[i] : b[j]) ?? "";
-    if (sign !== "+") i += 1;
-    if (sign !== "-") j += 1;
-    return { sign, text };
-  });
+  const aligned = diffArrays(a, b, LIMITS)?.flatMap(({ added, removed, value }) => value.map(signed(added ? "+" : removed ? "-" : " ")));
   const changed = aligned ?? [...a.map(signed("-")), ...b.map(signed("+"))];
   return [...before.slice(0, start).map(signed(" ")), ...changed, ...before.slice(before.length - end).map(signed(" "))];
 }

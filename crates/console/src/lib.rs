@@ -45,7 +45,8 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
         "findings.js" "format.js" "hot.js" "load.js" "lock.js"
         "history.js" "html.js" "icon.svg" "index.html" "login.js" "losses.js" "members.js" "overview.js" "parts.js" "period.js" "rates.js"
         "route.js" "server.js" "session.js" "sessions.js" "store.js" "style.css" "tenants.js" "theme.js" "tree.js" "vanished.js"
-        "vendor/hooks.js" "vendor/htm.js" "vendor/mono.woff2" "vendor/preact.js" "vendor/text.woff2" "znode.js"
+        "vendor/diff-array.js" "vendor/diff-base.js" "vendor/diff-yield.js" "vendor/hooks.js" "vendor/htm.js" "vendor/mono.woff2"
+        "vendor/preact.js" "vendor/text.woff2" "znode.js"
     ];
     embedded
         .into_iter()

@@ -84,11 +84,11 @@ def fenced_leader() -> None:
     contend(lead)
 
 
-def leader_keeps_working() -> None:
+def leader_keeps_working(work: Callable[[], None] = write) -> None:
     """Joins the election again, but never stops its worker."""
 
     def lead(_lock: Any) -> None:
-        in_background(write)
+        in_background(work)
         interrupted.wait()
 
     contend(lead)
@@ -101,11 +101,7 @@ def slow_leader_keeps_working() -> None:
         write()
         time.sleep(4 - PAUSE_S)
 
-    def lead(_lock: Any) -> None:
-        in_background(slow_write)
-        interrupted.wait()
-
-    contend(lead)
+    leader_keeps_working(slow_write)
 
 
 def batches() -> None:

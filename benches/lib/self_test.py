@@ -24,7 +24,7 @@ REPORT = {"operations_per_second": 1234.5, "latency_us": {"p99": 7, "p99.9": 9},
 
 
 def row(kind, report, workload="throughput/get-1x1", count=1):
-    return {"workload": workload, "servers": count, "kind": kind, "round": 1, "on": {"date": "d", "cpu": "x"},
+    return {"workload": workload, "servers": count, "kind": kind, "round": 1, "on": {"date": "d", "cpu": "x", "zookeeper": "3.9.5"},
             "report": report}
 
 

@@ -16,8 +16,6 @@ NOTES = {
     "¶": "requests failed in at least one round.",
 }
 SERVERS = {1: "one server", 3: "three servers"}
-# The version of ZooKeeper in stored results that name none.
-UNRECORDED_ZOOKEEPER = "3.9.5"
 # Share of the machine that may be used by neither server nor generator.
 QUIET = 0.1
 # A JVM is warm once its compilers use at most so many cores.
@@ -101,7 +99,7 @@ def tables(results, all_workloads, by_load=None):
             day = (row["on"]["date"], row["on"]["cpu"])
             by_day[day] = max(by_day.get(day, 0), row["round"])
             if row["kind"] == "zookeeper":
-                versions.setdefault(table, set()).add(row["on"].get("zookeeper", UNRECORDED_ZOOKEEPER))
+                versions.setdefault(table, set()).add(row["on"]["zookeeper"])
     made = {}
     for table in rounds:
         members = [workload for workload in all_workloads if workload.table == table]

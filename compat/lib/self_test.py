@@ -97,6 +97,19 @@ class Differences(unittest.TestCase):
         for other in (answer("", xid=4), answer(QUOTA, said="QUOTAEXCEEDED", zxid=5), "A: no answer"):
             self.check(self.PIPELINE, [refused], [other], False)
 
+    def test_a_refused_multi_may_only_repeat_its_error(self):
+        def refused(result, zxid=4):
+            return answer(f"fffffffb ffffffff00{result * 2}ffffffff01ffffffff", said="MARSHALLINGERROR", zxid=zxid)
+
+        theirs = answer("fffffffb", said="MARSHALLINGERROR")
+        for step, ours, expected in (
+            (self.MULTI, refused("fffffffb"), True),
+            (self.MULTI, refused("fffffff8"), False),
+            (self.MULTI, refused("fffffffb", zxid=5), False),
+            (["call", "A", "multiRead", {}], refused("fffffffb"), False),
+        ):
+            self.assertEqual(self.passes(step, [theirs], [ours])[0] is None, expected, (step, ours))
+
     def test_only_a_one_shot_watch_on_an_unreadable_znode_may_be_missing(self):
         for kind, probes, expected in ((2, ["A: may not read ~/a"], True), (4, ["A: may not read ~/a"], False), (2, [], False)):
             step = ["call", "A", "checkWatches", {"type": kind}]

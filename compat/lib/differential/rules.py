@@ -14,6 +14,8 @@ ANSWER = re.compile(r"(\w+): (\w+) \[([0-9a-f]{8} \{.*?\}) ")
 UNREADABLE = re.compile(r"(\w+): may not read (.*)")
 # The results of a multi that failed: an error for each operation.
 FAILED_MULTI = re.compile(r"((?: ffffffff 00 [0-9a-f]{8} [0-9a-f]{8})+) ffffffff 01 ffffffff\]$")
+# The end of a reply's header with an error, and a body that has this error as its only result.
+ONE_ERROR_RESULT = re.compile(r"(\} (f[0-9a-f]{7})) ffffffff00\2\2ffffffff01ffffffff\]$")
 
 
 def requests(step):
@@ -113,6 +115,13 @@ def undecodable_multi_read(step, theirs, ours):
     return [line.replace(" ffffffff01ffffffff]", "]") for line in theirs] == ours
 
 
+def multi_refused_as_a_whole(step: list, theirs: list[str], ours: list[str]) -> bool:
+    """The same error, which Ostler repeats as the only result."""
+    if not any("multi" in (op, fields.get("of", [None])[0]) for op, fields in requests(step)):
+        return False
+    return theirs == [ONE_ERROR_RESULT.sub(r"\1]", line) for line in ours]
+
+
 def watch_on_an_unreadable_znode(step: list, theirs: list[str], ours: list[str]) -> bool:
     """Only Apache ZooKeeper finds a watch on a znode that the connection may not read."""
     line, other = first_difference(theirs, ours)
@@ -126,6 +135,7 @@ def watch_on_an_unreadable_znode(step: list, theirs: list[str], ours: list[str])
 RULES = [
     Rule("checkWatches and removeWatches without READ", watch_on_an_unreadable_znode),
     Rule("a multiRead that cannot be decoded", undecodable_multi_read, ends=False),
+    Rule("a multi that is refused as a whole", multi_refused_as_a_whole, ends=False),
     Rule("lastZxidSeen of a returning client", zxid_of_the_future, ends=False),
     Rule("ephemerals of an ended session", ephemerals_in_another_order, ends=False),
     Rule("a quota inside a multi", quota_inside_a_multi),

@@ -251,8 +251,10 @@ def bitnamis_logins(test: Test) -> None:
     server = test.start(variables={"ZOO_ENABLE_AUTH": "yes", **users})
     server.serves()
     answers(server, "zkCli.sh", "ls", "/", expected="zookeeper")
-    anonymous = server.execute("env", "OSTLER_CLIENT_CONFIGURATION=", "zkCli.sh", "ls", "/")
+    anonymous = server.execute("env", "OSTLER_CLIENT_CONFIGURATION=", "zkCli.sh", "-server", "localhost:2181", "ls", "/")
     assert anonymous.returncode != 0, anonymous.stdout
+    owner = server.execute("env", "OSTLER_CLIENT_CONFIGURATION=", "zkCli.sh", "ls", "/")
+    assert owner.returncode == 0 and "through the local socket" in owner.stderr, owner.stderr
     secret = test.volume("secret") / "passwords"
     secret.write_text("a,b")
     os.chown(secret, 1001, 0)

@@ -1,7 +1,7 @@
 //! Tests every operation of `ostler-client` against an in-process server, or any other ZooKeeper-compatible server:
 //!
 //! ```text
-//! OSTLER_TEST_SERVER=127.0.0.1:2181 cargo test -p ostler-server --test server client::
+//! OSTLER_TEST_SERVER=127.0.0.1:2181 cargo test --workspace --test server client::
 //! ```
 //!
 //! Each test works below its own znode, which it removes first and last.

@@ -130,7 +130,7 @@ fn the_documentation_lists_every_setting() {
     } else {
         assert!(
             document == expected,
-            "docs/reference/settings.md is behind the table of settings: run `UPDATE_DOCS=1 cargo test -p ostler-server \
+            "docs/reference/settings.md is behind the table of settings: run `UPDATE_DOCS=1 cargo test --workspace \
              --test server settings_documented`"
         );
     }

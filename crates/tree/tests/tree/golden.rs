@@ -2,7 +2,7 @@
 //!
 //! `tests/golden/snapshot-vN.bin` is a record stream, and `snapshot-vN.txt` the state in it. Streams are added but
 //! never rewritten. (New parts of the state have their defaults in the older texts.) After a format change,
-//! `OSTLER_REWRITE=1 cargo test -p ostler-tree --test tree golden::` writes the newest stream if it is missing.
+//! `OSTLER_REWRITE=1 cargo test --workspace --test tree golden::` writes the newest stream if it is missing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

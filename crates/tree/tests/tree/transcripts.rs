@@ -1,5 +1,5 @@
 //! Runs the scripts in `tests/transcripts` and compares their output with the text below each command. To accept new
-//! output: `OSTLER_REWRITE=1 cargo test -p ostler-tree --test tree transcripts::`, then review the difference.
+//! output: `OSTLER_REWRITE=1 cargo test --workspace --test tree transcripts::`, then review the difference.
 //!
 //! A script is a list of commands, one per line; lines that begin with two spaces are output, `#` begins a
 //! comment. `support/script.rs` explains the commands.

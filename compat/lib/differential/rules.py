@@ -25,6 +25,11 @@ def requests(step):
     return [step[2:]] if step[0] == "call" else []
 
 
+def mutates(step: list, name: str) -> bool:
+    """Whether a step has a mutated request with that opcode."""
+    return any("of" in fields and fields["of"][0] == name for _, fields in requests(step))
+
+
 def ephemerals_in_another_order(step, theirs, ours):
     """The same events, but those of the end of a session in another order."""
     if not any(op == "closeSession" for op, _ in requests(step)):
@@ -96,28 +101,16 @@ def acl_in_a_pipeline(step, theirs, ours):
     return refused == [True, False] and answers_the_same(*pair) or refused == [False, True] and answers_the_same(*pair[::-1])
 
 
-def zxid_of_the_future(step, theirs, ours):
-    """A session that does not exist is called so, or the connection closed because its client has seen the future."""
-    return (
-        step[0] == "strange"
-        and step[1]["session"] != 0
-        and step[1]["zxid"] > 0
-        and theirs[0] == "strange: closed"
-        and "no session" in ours[0]
-        and theirs[1:] == ours[1:]
-    )
-
-
 def undecodable_multi_read(step, theirs, ours):
     """The same error, behind which Apache ZooKeeper sends the end of a list that it has not made."""
-    if not any("of" in fields and fields["of"][0] == "multiRead" for _, fields in requests(step)):
+    if not mutates(step, "multiRead"):
         return False
     return [line.replace(" ffffffff01ffffffff]", "]") for line in theirs] == ours
 
 
 def multi_refused_as_a_whole(step: list, theirs: list[str], ours: list[str]) -> bool:
     """The same error, which Ostler repeats as the only result."""
-    if not any("multi" in (op, fields.get("of", [None])[0]) for op, fields in requests(step)):
+    if not mutates(step, "multi") and all(op != "multi" for op, _ in requests(step)):
         return False
     return theirs == [ONE_ERROR_RESULT.sub(r"\1]", line) for line in ours]
 
@@ -136,7 +129,6 @@ RULES = [
     Rule("checkWatches and removeWatches without READ", watch_on_an_unreadable_znode),
     Rule("a multiRead that cannot be decoded", undecodable_multi_read, ends=False),
     Rule("a multi that is refused as a whole", multi_refused_as_a_whole, ends=False),
-    Rule("lastZxidSeen of a returning client", zxid_of_the_future, ends=False),
     Rule("ephemerals of an ended session", ephemerals_in_another_order, ends=False),
     Rule("a quota inside a multi", quota_inside_a_multi),
     Rule("a quota while writes are in flight", quota_in_a_pipeline),

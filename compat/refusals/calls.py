@@ -7,10 +7,15 @@ A caller program executes each line in a thread of its own, and answers with SES
     operation   result
     open        SESSION_ID_IN_HEX LOST_CONNECTIONS. PATH is the connection string, and SIZE the timeout in ms
     state       the same
+    ephemeral   0 CREATED_PATH, or the error
+    owner       0 EPHEMERAL_OWNER_IN_HEX DATA_LENGTH from a getData, or the error
     any other   ZooKeeper's error code, or a text if the library has none
 
 The path is extended by PADDING bytes. The data has SIZE bytes; for `auth` it is the user's name. The ACL is world:anyone and ENTRIES
 times `auth`. A multi has two creates, and a read sets a watch if it can. `opcodeN` sends that opcode with the body of a delete.
+
+SESSION is a number. A suffix, as in `7.15`, is repeated in the answer and distinguishes concurrent calls. At any time a program may
+report `SESSION.state` with `connected`, `disconnected` or `expired`. testing/faults uses these programs too.
 """
 
 from __future__ import annotations

@@ -78,6 +78,11 @@ def c(program: str) -> list[str]:
     return [str(WORK / f"c-{program}")]
 
 
+def rust(crate: str) -> list[str]:
+    toolchain.run([toolchain.tool("cargo"), "build", "--locked", "--quiet", "--target-dir", WORK / "rust"], cwd=PROGRAMS / "rust")
+    return [str(WORK / "rust" / "debug" / crate)]
+
+
 LIBRARIES = {
     "curator-5.9-latch": Library(partial(with_jars_of_move, CURRENT, "CuratorContender", "latch"), "rival-latch-"),
     "curator-5.9-mutex": Library(partial(with_jars_of_move, CURRENT, "CuratorContender", "mutex")),
@@ -103,6 +108,8 @@ CALLERS: dict[str, Callable[[], list[str]]] = {
     "kazoo-2.11": partial(kazoo, None, "caller"),
     "node": partial(node, "caller"),
 }
+# These have only the operations that testing/faults uses.
+RUST_CALLERS = {crate: partial(rust, crate) for crate in ("zookeeper", "zookeeper-client")}
 
 
 @functools.cache
@@ -114,4 +121,4 @@ def command(name: str) -> list[str]:
 @functools.cache
 def caller_command(name: str) -> list[str]:
     WORK.mkdir(parents=True, exist_ok=True)
-    return CALLERS[name]()
+    return (CALLERS.get(name) or RUST_CALLERS[name])()

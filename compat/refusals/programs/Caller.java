@@ -14,6 +14,7 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Op;
 import org.apache.zookeeper.OpResult;
+import org.apache.zookeeper.Watcher.Event.EventType;
 import org.apache.zookeeper.Watcher.WatcherType;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.admin.ZooKeeperAdmin;
@@ -28,11 +29,21 @@ public final class Caller extends ZooKeeperAdmin {
     private static final Map<String, Caller> SESSIONS = new ConcurrentHashMap<>();
     private final AtomicInteger losses;
 
-    private Caller(String servers, int timeoutMs, CountDownLatch connected, AtomicInteger losses) throws IOException {
+    private Caller(String number, String servers, int timeoutMs, CountDownLatch connected, AtomicInteger losses) throws IOException {
         super(servers, timeoutMs, event -> {
+            if (event.getType() != EventType.None) {
+                return;
+            }
             switch (event.getState()) {
-                case SyncConnected -> connected.countDown();
-                case Disconnected -> losses.incrementAndGet();
+                case SyncConnected -> {
+                    System.out.println(number + ".state connected");
+                    connected.countDown();
+                }
+                case Disconnected -> {
+                    losses.incrementAndGet();
+                    System.out.println(number + ".state disconnected");
+                }
+                case Expired -> System.out.println(number + ".state expired");
                 default -> {}
             }
         });
@@ -45,9 +56,10 @@ public final class Caller extends ZooKeeperAdmin {
     }
 
     private static void execute(String[] words) {
+        String number = words[0].split("\\.")[0];
         Object result;
         try {
-            result = answer(words[0], words[1], words[2], Integer.parseInt(words[3]), Integer.parseInt(words[4]), Integer.parseInt(words[5]));
+            result = answer(number, words[1], words[2], Integer.parseInt(words[3]), Integer.parseInt(words[4]), Integer.parseInt(words[5]));
         } catch (KeeperException error) {
             result = error.code().intValue();
         } catch (Exception error) {
@@ -59,7 +71,7 @@ public final class Caller extends ZooKeeperAdmin {
     private static Object answer(String number, String operation, String path, int padding, int size, int entries) throws Exception {
         if (operation.equals("open")) {
             CountDownLatch connected = new CountDownLatch(1);
-            SESSIONS.put(number, new Caller(path, size, connected, new AtomicInteger()));
+            SESSIONS.put(number, new Caller(number, path, size, connected, new AtomicInteger()));
             connected.await();
         }
         Caller client = SESSIONS.get(number);
@@ -71,7 +83,7 @@ public final class Caller extends ZooKeeperAdmin {
         return client.perform(operation, path + "x".repeat(padding), "x".repeat(size).getBytes(), acl);
     }
 
-    private int perform(String operation, String path, byte[] data, List<ACL> acl) throws Exception {
+    private Object perform(String operation, String path, byte[] data, List<ACL> acl) throws Exception {
         CompletableFuture<Integer> code = new CompletableFuture<>();
         switch (operation) {
             case "create" -> create(path, data, acl, CreateMode.PERSISTENT);
@@ -95,6 +107,14 @@ public final class Caller extends ZooKeeperAdmin {
             case "removeWatches" -> removeAllWatches(path, WatcherType.Any, false);
             case "sync" -> sync(path);
             case "close" -> close();
+            case "ephemeral" -> {
+                return "0 " + create(path, data, acl, CreateMode.EPHEMERAL);
+            }
+            case "owner" -> {
+                Stat stat = new Stat();
+                int length = getData(path, true, stat).length;
+                return "0 " + Long.toHexString(stat.getEphemeralOwner()) + " " + length;
+            }
             case "multiRead" -> {
                 return multi(List.of(Op.getData(path))).get(0) instanceof OpResult.ErrorResult error ? error.getErr() : 0;
             }

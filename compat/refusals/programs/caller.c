@@ -19,16 +19,19 @@ static struct session {
 } sessions[4096];
 
 struct call {
-    int session, size, code;
-    char operation[64], *path, *data;
+    int size, code;
+    char label[32], operation[64], detail[1100], *path, *data;
     struct ACL_vector acl;
     sem_t done;
 };
 
 static void on_event(zhandle_t *, int type, int state, const char *, void *context) {
     struct session *session = context;
-    if (type == ZOO_SESSION_EVENT && state == ZOO_CONNECTED_STATE) sem_post(&session->connected);
-    if (type == ZOO_SESSION_EVENT && state == ZOO_CONNECTING_STATE) session->losses++;
+    if (type != ZOO_SESSION_EVENT) return;
+    if (state == ZOO_CONNECTED_STATE) sem_post(&session->connected);
+    if (state == ZOO_CONNECTING_STATE) session->losses++;
+    const char *name = state == ZOO_CONNECTED_STATE ? "connected" : state == ZOO_EXPIRED_SESSION_STATE ? "expired" : "disconnected";
+    printf("%td.state %s\n", session - sessions, name);
 }
 
 static void on_void(int code, const void *context) {
@@ -89,6 +92,16 @@ static int perform(zhandle_t *client, struct call *call) {
     if (IS("getACL")) return zoo_get_acl(client, path, &found, &stat);
     if (IS("sync")) return await(call, zoo_async(client, path, on_string, call));
     if (IS("auth")) return await(call, zoo_add_auth(client, "digest", data, size, on_void, call));
+    if (IS("ephemeral")) {
+        int code = zoo_create(client, path, data, size, acl, ZOO_EPHEMERAL, buffer, length);
+        if (code == ZOK) sprintf(call->detail, " %s", buffer);
+        return code;
+    }
+    if (IS("owner")) {
+        int code = zoo_get(client, path, 1, buffer, &length, &stat);
+        if (code == ZOK) sprintf(call->detail, " %" PRIx64 " %d", stat.ephemeralOwner, length);
+        return code;
+    }
 
     if (IS("create-async")) return await(call, zoo_acreate(client, path, data, size, acl, ZOO_PERSISTENT, on_string, call));
     if (IS("create2-async")) return await(call, zoo_acreate2(client, path, data, size, acl, ZOO_PERSISTENT, on_string_stat, call));
@@ -105,7 +118,7 @@ static int perform(zhandle_t *client, struct call *call) {
 
 static void *execute(void *argument) {
     struct call *call = argument;
-    struct session *session = &sessions[call->session];
+    struct session *session = &sessions[atoi(call->label)];
     if (IS("open")) {
         sem_init(&session->connected, 0, 0);
         session->losses = 0;
@@ -113,9 +126,10 @@ static void *execute(void *argument) {
         sem_wait(&session->connected);
     }
     if (IS("open") || IS("state")) {
-        printf("%d %" PRIx64 " %d\n", call->session, zoo_client_id(session->client)->client_id, session->losses);
+        printf("%s %" PRIx64 " %d\n", call->label, zoo_client_id(session->client)->client_id, session->losses);
     } else {
-        printf("%d %d\n", call->session, IS("close") ? zookeeper_close(session->client) : perform(session->client, call));
+        int code = IS("close") ? zookeeper_close(session->client) : perform(session->client, call);
+        printf("%s %d%s\n", call->label, code, call->detail);
     }
     free(call->path), free(call->data), free(call->acl.data), free(call);
     return NULL;
@@ -134,7 +148,7 @@ int main(void) {
         struct call *call = calloc(1, sizeof *call);
         char path[1024];
         int padding, entries;
-        if (scanf("%d %63s %1023s %d %d %d", &call->session, call->operation, path, &padding, &call->size, &entries) != 6) return 0;
+        if (scanf("%31s %63s %1023s %d %d %d", call->label, call->operation, path, &padding, &call->size, &entries) != 6) return 0;
         call->path = padded(path, padding);
         call->data = padded("", call->size);
         call->acl = (struct ACL_vector){entries + 1, calloc(entries + 1, sizeof(struct ACL))};

@@ -21,7 +21,12 @@ type session struct {
 
 var sessions sync.Map
 
-var codes = map[error]int{nil: 0, zk.ErrConnectionClosed: -4, zk.ErrNoServer: -4, zk.ErrBadArguments: -8, zk.ErrAuthFailed: -115}
+var codes = map[error]int{
+	nil: 0, zk.ErrConnectionClosed: -4, zk.ErrNoServer: -4, zk.ErrShortBuffer: -5, zk.ErrBadArguments: -8, zk.ErrNoNode: -101,
+	zk.ErrNodeExists: -110, zk.ErrAuthFailed: -115,
+}
+
+var states = map[zk.State]string{zk.StateHasSession: "connected", zk.StateDisconnected: "disconnected", zk.StateExpired: "expired"}
 
 func code(err error) string {
 	if number, ok := codes[err]; ok {
@@ -30,8 +35,14 @@ func code(err error) string {
 	return strings.TrimPrefix(err.Error(), "unknown error: ")
 }
 
-func open(servers string, timeout time.Duration) *session {
-	client, events, err := zk.Connect(strings.Split(servers, ","), timeout, zk.WithLogInfo(false))
+func open(number, servers string, timeout time.Duration) *session {
+	// Unlike the channel, the callback loses no event.
+	report := zk.WithEventCallback(func(event zk.Event) {
+		if name, ok := states[event.State]; ok && event.Type == zk.EventSession {
+			fmt.Printf("%s.state %s\n", number, name)
+		}
+	})
+	client, events, err := zk.Connect(strings.Split(servers, ","), timeout, zk.WithLogInfo(false), report)
 	if err != nil {
 		panic(err)
 	}
@@ -48,7 +59,8 @@ func open(servers string, timeout time.Duration) *session {
 	return opened
 }
 
-func perform(client *zk.Conn, operation, path string, data []byte, acl []zk.ACL) (err error) {
+func perform(client *zk.Conn, operation, path string, data []byte, acl []zk.ACL) string {
+	var err error
 	switch operation {
 	case "create":
 		_, err = client.Create(path, data, zk.FlagPersistent, acl)
@@ -56,6 +68,15 @@ func perform(client *zk.Conn, operation, path string, data []byte, acl []zk.ACL)
 		_, err = client.CreateContainer(path, data, zk.FlagContainer, acl)
 	case "createTTL":
 		_, err = client.CreateTTL(path, data, zk.FlagTTL, acl, 10*time.Minute)
+	case "ephemeral":
+		if path, err = client.Create(path, data, zk.FlagEphemeral, acl); err == nil {
+			return "0 " + path
+		}
+	case "owner":
+		var stat *zk.Stat
+		if data, stat, _, err = client.GetW(path); err == nil {
+			return fmt.Sprintf("0 %x %d", uint64(stat.EphemeralOwner), len(data))
+		}
 	case "setData":
 		_, err = client.Set(path, data, -1)
 	case "setACL":
@@ -85,29 +106,30 @@ func perform(client *zk.Conn, operation, path string, data []byte, acl []zk.ACL)
 	default:
 		panic("unknown operation " + operation)
 	}
-	return err
+	return code(err)
 }
 
 func execute(line string) {
-	var number, padding, size, entries int
-	var operation, path string
-	if _, err := fmt.Sscan(line, &number, &operation, &path, &padding, &size, &entries); err != nil {
+	var padding, size, entries int
+	var label, operation, path string
+	if _, err := fmt.Sscan(line, &label, &operation, &path, &padding, &size, &entries); err != nil {
 		panic(err)
 	}
+	number, _, _ := strings.Cut(label, ".")
 	if operation == "open" {
-		sessions.Store(number, open(path, time.Duration(size)*time.Millisecond))
+		sessions.Store(number, open(number, path, time.Duration(size)*time.Millisecond))
 	}
 	found, _ := sessions.Load(number)
 	current := found.(*session)
 	if operation == "open" || operation == "state" {
-		fmt.Printf("%d %x %d\n", number, uint64(current.client.SessionID()), current.losses.Load())
+		fmt.Printf("%s %x %d\n", label, uint64(current.client.SessionID()), current.losses.Load())
 		return
 	}
 	acl := zk.WorldACL(zk.PermAll)
 	for len(acl) <= entries {
 		acl = append(acl, zk.AuthACL(zk.PermAll)...)
 	}
-	fmt.Println(number, code(perform(current.client, operation, path+strings.Repeat("x", padding), bytes.Repeat([]byte("x"), size), acl)))
+	fmt.Println(label, perform(current.client, operation, path+strings.Repeat("x", padding), bytes.Repeat([]byte("x"), size), acl))
 }
 
 func main() {

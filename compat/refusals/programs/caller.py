@@ -11,8 +11,14 @@ from kazoo.client import KazooClient  # type: ignore[import-not-found]
 from kazoo.protocol.serialization import Delete  # type: ignore[import-not-found]
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE  # type: ignore[import-not-found]
 
+STATES = {"CONNECTED": "connected", "SUSPENDED": "disconnected", "LOST": "expired"}
 # Each client, with the changes of its state.
 sessions: dict[str, tuple[KazooClient, list[str]]] = {}
+
+
+def report(line: str) -> None:
+    # One system call, because other threads report too.
+    os.write(sys.stdout.fileno(), f"{line}\n".encode())
 
 
 def watcher(_: object) -> None:
@@ -62,22 +68,27 @@ def perform(client: KazooClient, operation: str, path: str, data: bytes, acl: li
 def answer(number: str, operation: str, path: str, padding: str, size: str, entries: str) -> str:
     if operation == "open":
         client, states = sessions[number] = KazooClient(path, timeout=int(size) / 1000), list[str]()
+        client.add_listener(lambda state: report(f"{number}.state {STATES[state]}"))
         client.start()
         client.add_listener(states.append)
     client, states = sessions[number]
     if operation in ("open", "state"):
         return f"{client.client_id[0] % 2**64:x} {states.count('SUSPENDED')}"
+    if operation == "ephemeral":
+        return f"0 {client.create(path, b'x' * int(size), ephemeral=True)}"
+    if operation == "owner":
+        data, stat = client.get(path, watcher)
+        return f"0 {stat.ephemeralOwner % 2**64:x} {len(data)}"
     perform(client, operation, path + "x" * int(padding), b"x" * int(size), OPEN_ACL_UNSAFE + CREATOR_ALL_ACL * int(entries))
     return "0"
 
 
 def execute(words: list[str]) -> None:
     try:
-        result = answer(*words)
+        result = answer(words[0].partition(".")[0], *words[1:])
     except Exception as error:
         result = getattr(error, "code", repr(error))
-    # One system call, because other threads report too.
-    os.write(sys.stdout.fileno(), f"{words[0]} {result}\n".encode())
+    report(f"{words[0]} {result}")
 
 
 if __name__ == "__main__":

@@ -15,6 +15,9 @@ pub struct Arguments {
     /// Run the plan of a seed, or of each seed from FIRST up to and excluding END
     #[arg(long, value_name = "N|FIRST..END", value_parser = seeds)]
     pub seeds: Option<Range<u64>>,
+    /// The same for a second series of plans, in which all libraries resume their sessions amid slow disks and elections
+    #[arg(long, value_name = "N|FIRST..END", value_parser = seeds)]
+    pub library_seeds: Option<Range<u64>>,
     /// Run the mix of a seed, or of each seed in a range: all workloads under every kind of fault, in several plans of at most
     /// --seconds [default: 20]. Odd seeds aim at the leader, and even seeds at followers
     #[arg(long, value_name = "N|FIRST..END", value_parser = seeds)]
@@ -50,6 +53,9 @@ pub struct Arguments {
     /// The program in testing/faults/porcupine. The script testing/faults/compare provides it
     #[arg(long, value_name = "FILE")]
     pub porcupine: Option<PathBuf>,
+    /// The script compat/refusals/build-caller, for plans with libraries. The script testing/faults/compare provides it
+    #[arg(long, value_name = "FILE")]
+    pub build_caller: Option<PathBuf>,
     /// Directory for logs and histories, always kept [default: a temporary one, in which only runs with findings are kept]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,

@@ -81,6 +81,36 @@ pub const CASES: &[(&str, &str)] = &[
         "--condition slow-disk:on=leader,sync=200ms --condition link:rtt=30ms,rate=1MB \
          --load values:size=500kB,count=3 --seconds 15 --goal connected,no-election,answered",
     ),
+    // Busy clients resume while nothing can be committed for more than half of their timeout.
+    (
+        "resume-stalled",
+        "--libraries --condition stalled-disk:on=follower,for=8s \
+         --condition down:on=last-follower,at=500ms --seconds 10",
+    ),
+    // Only the leader and the memory of a follower know of the resumes, and both are lost.
+    (
+        "resume-forgotten",
+        "--libraries --late-resume 13s --condition stalled-disk:on=follower,at=12s,for=3s \
+         --condition outage:on=last-follower,at=12s,for=2500ms \
+         --condition down:on=follower,at=14500ms,for=500ms --condition outage:on=leader,at=14500ms \
+         --seconds 28 --timeout 15",
+    ),
+    (
+        "resume-slow-disk",
+        "--libraries --condition slow-disk:on=follower,sync=3s --condition down:on=last-follower,at=1s \
+         --seconds 14 --timeout 6",
+    ),
+    (
+        "slow-disks-pause",
+        "--libraries --condition slow-disk:sync=2s --condition pause:on=leader,at=3s,for=2s \
+         --seconds 18 --timeout 12 --goal no-election",
+    ),
+    (
+        "slow-disks-outage",
+        "--libraries --condition slow-disk:sync=2s --condition outage:at=3s,for=2s \
+         --seconds 18 --timeout 12 --goal no-election",
+    ),
+    ("outage-half-timeout", "--libraries --condition outage:at=1s,for=3s --timeout 6"),
 ];
 
 #[cfg(test)]

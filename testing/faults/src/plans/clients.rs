@@ -9,19 +9,20 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use zookeeper_client as zk;
 
+use super::contest::Contest;
+use super::contest::caller::Caller;
 use super::load::{Kind, Load};
 use super::moving_client::MovingClient;
 use super::outcome::{Observations, Operation, Phases, Sample};
 use super::plan::Plan;
 use super::route::Endpoints;
-use super::session::{Context, Session};
+use super::session::{Context, PERSISTENT, Session};
 use crate::ensemble::RECOVERY_TIMEOUT;
 use crate::workload::register::{Input, Output, Request};
 use crate::{Failure, Result};
 
 pub const REGISTERS: &str = "/registers";
 const LOCK: &str = "/lock";
-const PERSISTENT: zk::CreateOptions<'static> = zk::CreateMode::Persistent.with_acls(zk::Acls::anyone_all());
 /// The pause between the requests of a probe, in milliseconds. It varies, so that the probes do not fall into step.
 const REST_MS: std::ops::Range<u64> = 10..50;
 /// Probes move to a new register after this many seconds, so that unknown outcomes do not accumulate in one history.
@@ -37,15 +38,20 @@ pub async fn run(
     plan: &Plan,
     context: Context,
     first_host: Option<Endpoints>,
+    callers: Vec<Caller>,
     announce: impl FnOnce(Phases),
 ) -> Result<Observations> {
     let context = Rc::new(context);
-    let sessions = timeout(RECOVERY_TIMEOUT, Sessions::open(plan, &context, first_host))
+    let sessions = timeout(RECOVERY_TIMEOUT, Sessions::open(plan, &context, first_host, callers))
         .await
         .unwrap_or_else(|late| Err(late.into()));
     let sessions = sessions.map_err(|error| Failure::Run(format!("cannot set up the clients: {error}")))?;
     let phases = Phases::after(context.timeline.elapsed(), plan.length);
     announce(phases);
+    let mut contest = sessions.contest;
+    if let Some(contest) = &mut contest {
+        contest.begin(phases, plan.late_resume);
+    }
 
     let clients = Rc::new(Clients {
         context,
@@ -70,6 +76,9 @@ pub async fn run(
             let violations = moving.await.map_err(|error| Failure::Run(error.to_string()))??;
             clients.seen.borrow_mut().violations.extend(violations);
         }
+        if let Some(contest) = &contest {
+            contest.wait_for_recovery().await;
+        }
         // The tasks return their sessions, which stay open until all have finished.
         tasks.join_all().await;
         Ok(())
@@ -83,6 +92,11 @@ pub async fn run(
     if clients.awaits_lock.get() {
         seen.violations.push("the dead client's lock was never freed".into());
     }
+    if let Some(contest) = contest {
+        let (summary, violations) = contest.check()?;
+        seen.contest = Some(summary);
+        seen.violations.extend(violations);
+    }
     seen.incidents = clients.context.incidents.take();
     seen.finished = clients.now();
     Ok(seen)
@@ -95,6 +109,7 @@ struct Sessions {
     bulk: Vec<(usize, Session)>,
     holder: Option<Session>,
     moving: Option<MovingClient>,
+    contest: Option<Contest>,
 }
 
 impl Sessions {
@@ -102,6 +117,7 @@ impl Sessions {
         plan: &Plan,
         context: &Rc<Context>,
         first_host: Option<Endpoints>,
+        callers: Vec<Caller>,
     ) -> std::result::Result<Sessions, Box<dyn Error>> {
         let mut sessions = Sessions::default();
         let last = usize::from(plan.servers) - 1;
@@ -121,6 +137,9 @@ impl Sessions {
         if plan.dead_client {
             let holder = sessions.holder.insert(Session::open(context, last).await?).client().await;
             holder.create(LOCK, &[], &zk::CreateMode::Ephemeral.with_acls(zk::Acls::anyone_all())).await?;
+        }
+        if !callers.is_empty() {
+            sessions.contest = Some(Contest::open(plan, callers, context, &client).await?);
         }
         if let Some(endpoints) = first_host {
             sessions.moving = Some(MovingClient::open(plan, context, &endpoints).await?);

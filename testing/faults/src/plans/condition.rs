@@ -101,6 +101,8 @@ pub enum Target {
     Follower,
     /// All servers except that follower.
     Others,
+    /// The last follower of the calm phase.
+    LastFollower,
     /// The largest minority that includes the leader of the calm phase.
     Minority,
     /// A random majority.
@@ -114,7 +116,14 @@ pub enum Target {
 
 impl Target {
     pub fn is_single(self) -> bool {
-        matches!(self, Target::Leader | Target::Follower | Target::FreeLeader | Target::FreeFollower)
+        matches!(
+            self,
+            Target::Leader
+                | Target::Follower
+                | Target::LastFollower
+                | Target::FreeLeader
+                | Target::FreeFollower
+        )
     }
 }
 

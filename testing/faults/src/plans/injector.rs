@@ -206,6 +206,7 @@ impl<'a> Injector<'a> {
         let servers = match condition.on {
             Target::Leader => vec![leader],
             Target::Follower => vec![roles[1]],
+            Target::LastFollower => vec![roles[roles.len() - 1]],
             Target::Others => [&roles[..1], &roles[2..]].concat(),
             Target::Minority => roles[..(roles.len() - 1) / 2].to_vec(),
             Target::Majority => others[..=roles.len() / 2].to_vec(),

@@ -43,6 +43,8 @@ pub enum Measure {
     Disconnects,
     Blackout,
     LostSessions,
+    /// The session of this contender. The reference is ZooKeeper, also for the proxy.
+    Session(String),
     Lock,
     Elections,
     Bytes,
@@ -69,7 +71,11 @@ pub fn judge(plan: &Plan, outcomes: &BTreeMap<System, Outcome>) -> Vec<Finding> 
         if let Some(other) = outcomes.get(&reference) {
             judge.compare(&name(&reference), other);
         }
+        if let Some(zookeeper) = outcomes.get(&System::Zookeeper) {
+            judge.sessions(zookeeper);
+        }
     }
+    findings.retain(|finding| !plan.only_guarantees || finding.measure == Measure::Guarantee);
     findings
 }
 
@@ -103,6 +109,16 @@ impl Judge<'_> {
                 "peak memory in MiB",
                 (own.peak_memory_bytes >> 20) as f64,
                 limit as f64,
+            );
+        }
+    }
+
+    fn sessions(&mut self, zookeeper: &Outcome) {
+        let (Some(ours), Some(theirs)) = (&self.outcome.contest, &zookeeper.contest) else { return };
+        for contender in ours.lost.difference(&theirs.lost) {
+            self.find(
+                Measure::Session(contender.clone()),
+                format!("{contender} lost a session that ZooKeeper keeps"),
             );
         }
     }
@@ -338,6 +354,29 @@ mod tests {
             assert_eq!(found(&plan, &[(System::Ostler, bad)]), [(System::Ostler, measure)], "{options}");
             assert_eq!(found(&plan, &[(System::Zookeeper, bad), (System::Ostler, |_| ())]), [], "{options}");
         }
+    }
+
+    #[test]
+    fn each_contender_keeps_the_session_that_it_keeps_on_zookeeper() {
+        let c: Change = |o| _ = o.contest.get_or_insert_default().lost.insert("c".into());
+        let go: Change = |o| _ = o.contest.get_or_insert_default().lost.insert("go".into());
+        let of = |reference| {
+            found("", &[(System::Zookeeper, reference), (System::Ostler, go), (System::Proxied, go)])
+        };
+        assert_eq!(
+            of(c),
+            [System::Ostler, System::Proxied].map(|system| (system, Measure::Session("go".into())))
+        );
+        assert_eq!(of(go), []);
+    }
+
+    #[test]
+    fn a_plan_can_be_judged_by_its_guarantees_alone() {
+        let bad: Change = |o| (o.elections, o.violations) = (1, vec!["two holders".into()]);
+        assert_eq!(
+            found("--goal no-election --only-guarantees", &[(System::Ostler, bad)]),
+            [(System::Ostler, Measure::Guarantee)]
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@ pub mod args;
 mod cases;
 mod clients;
 pub mod condition;
+mod contest;
 pub mod deployment;
 mod diagnosis;
 pub mod injector;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Condition, Fault};
+use super::contest::Summary;
 use super::plan::Plan;
 use crate::workload::register::Request;
 use crate::workload::round::Round;
@@ -69,6 +70,7 @@ pub struct Observations {
     pub incidents: Incidents,
     pub bulk_bytes: u64,
     pub lock_free: Option<Duration>,
+    pub contest: Option<Summary>,
     pub finished: Duration,
     pub violations: Vec<String>,
 }
@@ -132,6 +134,8 @@ pub struct Outcome {
     /// Empty if the plan has another condition, which could also cause disconnects.
     pub blackouts: Vec<Blackout>,
     pub lock: Option<Lock>,
+    /// The figures of the libraries, if the plan has any.
+    pub contest: Option<Summary>,
     /// The increase of the epoch.
     pub elections: u64,
     /// Servers that did not serve at the end of the fault phase.
@@ -196,6 +200,7 @@ impl Observations {
             incidents: self.incidents.clone(),
             blackouts: self.blackouts(plan, begin),
             lock: plan.dead_client.then(|| lock(self.lock_free.unwrap_or(self.finished))),
+            contest: self.contest.clone(),
             violations: self.violations.clone(),
             ..Outcome::default()
         }

@@ -1,5 +1,6 @@
 //! A plan: the topology, loads, conditions and goals of a run. Its text form is a list of command-line options.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -7,9 +8,10 @@ use clap::{Parser, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Condition, Fault};
+use super::contest::caller::Library;
 use super::load::{Kind, Load};
 use super::outcome::PLACEMENT;
-use super::parameters::Parsed;
+use super::parameters::{Parsed, duration};
 use crate::client;
 use crate::workload::Workload;
 
@@ -79,10 +81,19 @@ pub struct Options {
     /// Let a client that holds a lock send a delete from a host that is cut off, and resume its session from another
     #[arg(long)]
     moving_client: bool,
+    /// Let real client libraries contend for locks: all, or those listed
+    #[arg(long, value_name = "LIBRARY,...", value_delimiter = ',', num_args = 0..=1, require_equals = true)]
+    libraries: Option<Vec<Library>>,
+    /// Disconnect the libraries' idle holders at the start of the fault phase, and let them resume after this time
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    late_resume: Option<Duration>,
+    /// Judge only the guarantees, which do not depend on the speed of the machine
+    #[arg(long)]
+    only_guarantees: bool,
     /// Add a condition: slow-disk:sync=200ms, decaying-disk:sync=2s, stalled-disk, full-disk,
     /// link:rtt=80ms,jitter=5ms,loss=1%,rate=1MB, outage, partition:drop=in|out|both,peers=1, half-open, silent-restart, unplug,
     /// blackout, pause, cpu:share=20%, down, dns, clock-ahead:by=1y or clock-back:by=2h. With workloads also stop, read-only-disk, reconfig,
-    /// corrupt, wipe, restore, lost-writes or forget. Most take on=leader|follower|others|minority|majority|all|free-leader|free-follower,
+    /// corrupt, wipe, restore, lost-writes or forget. Most take on=leader|follower|last-follower|others|minority|majority|all|free-leader|free-follower,
     /// at=1s, for=2s, every=8s and grow=50%
     #[arg(long, value_name = "KIND:KEY=VALUE,...")]
     condition: Vec<Condition>,
@@ -120,6 +131,9 @@ pub struct Plan {
     pub memory_mib: Option<u64>,
     pub dead_client: bool,
     pub moving_client: bool,
+    pub libraries: BTreeSet<Library>,
+    pub late_resume: Option<Duration>,
+    pub only_guarantees: bool,
     pub conditions: Vec<Condition>,
     pub loads: Vec<Load>,
     pub goals: Vec<Goal>,
@@ -141,6 +155,9 @@ impl Plan {
             memory_mib: None,
             dead_client: false,
             moving_client: false,
+            libraries: BTreeSet::new(),
+            late_resume: None,
+            only_guarantees: false,
             conditions: Vec::new(),
             loads: Vec::new(),
             goals: Vec::new(),
@@ -162,6 +179,12 @@ impl Plan {
         self.memory_mib = options.memory.or(self.memory_mib);
         self.dead_client |= options.dead_client;
         self.moving_client |= options.moving_client;
+        if let Some(listed) = &options.libraries {
+            let libraries = if listed.is_empty() { Library::value_variants() } else { listed };
+            self.libraries = libraries.iter().copied().collect();
+        }
+        self.late_resume = options.late_resume.or(self.late_resume);
+        self.only_guarantees |= options.only_guarantees;
         self.conditions.extend_from_slice(&options.condition);
         self.loads.extend_from_slice(&options.load);
         self.goals.extend_from_slice(&options.goal);
@@ -230,6 +253,15 @@ impl Plan {
         {
             return Err("--workload excludes --tls, --dead-client, --moving-client, --load and --goal".into());
         }
+        if !self.measures() && !self.libraries.is_empty() {
+            return Err("--workload excludes --libraries".into());
+        }
+        if self
+            .late_resume
+            .is_some_and(|time| self.libraries.is_empty() || time.is_zero() || time >= self.length)
+        {
+            return Err("--late-resume needs --libraries, and a time within the fault phase".into());
+        }
         if self.settings.iter().any(|setting| setting.contains(char::is_whitespace)) {
             return Err("--set takes no spaces".into());
         }
@@ -276,6 +308,13 @@ impl fmt::Display for Plan {
         f.write_str(if self.tls { " --tls" } else { "" })?;
         f.write_str(if self.dead_client { " --dead-client" } else { "" })?;
         f.write_str(if self.moving_client { " --moving-client" } else { "" })?;
+        if self.libraries.len() == Library::value_variants().len() {
+            f.write_str(" --libraries")?;
+        } else if !self.libraries.is_empty() {
+            write!(f, " --libraries={}", self.libraries.iter().map(name).collect::<Vec<_>>().join(","))?;
+        }
+        self.late_resume.iter().try_for_each(|time| write!(f, " --late-resume {}ms", time.as_millis()))?;
+        f.write_str(if self.only_guarantees { " --only-guarantees" } else { "" })?;
         self.memory_mib.iter().try_for_each(|limit| write!(f, " --memory {limit}"))?;
         if !self.measures() {
             let workloads: Vec<_> = self.workloads.iter().map(name).collect();
@@ -328,6 +367,10 @@ mod tests {
         let text = "--servers 3 --seconds 9 --timeout 2 --workload set,lock --clients 2 --client own --rng-seed 7 \
                     --set snapCount=50 --condition wipe";
         assert_eq!(Plan::parse(text).unwrap().to_string(), text);
+        for options in ["--libraries --late-resume 1500ms", "--libraries=c,zookeeper --only-guarantees"] {
+            let text = format!("--servers 3 --seconds 9 --timeout 6 {options}");
+            assert_eq!(Plan::parse(&text).unwrap().to_string(), text);
+        }
     }
 
     #[test]
@@ -339,6 +382,9 @@ mod tests {
             "--goal catch-up",
             "--condition wipe",
             "--client own",
+            "--late-resume 1s",
+            "--libraries --late-resume 8s",
+            "--libraries --workload set",
             "--workload set --goal calm",
             "--workload set --condition wipe:at=1s --condition pause:for=2s",
         ] {

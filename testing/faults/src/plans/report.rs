@@ -53,8 +53,11 @@ impl Report {
     /// Whether the next attempt has to include `system`.
     pub fn needs(&self, system: System) -> bool {
         let mut doubtful = self.failures.iter().filter(|finding| finding.measure != Measure::Guarantee);
-        self.attempts.is_empty()
-            || doubtful.any(|f| f.system == system || f.system.reference() == Some(system))
+        let reference = |finding: &Finding| match finding.measure {
+            Measure::Session(_) => Some(System::Zookeeper),
+            _ => finding.system.reference(),
+        };
+        self.attempts.is_empty() || doubtful.any(|f| f.system == system || reference(f) == Some(system))
     }
 }
 
@@ -92,10 +95,8 @@ pub fn doubts(reports: &[Report]) -> Vec<String> {
     }
     checked.retain(|_, count| *count == 0);
     let idle = checked.keys().map(|workload| format!("{workload}: nothing was checked"));
-    idle.chain(
-        (undecided * 20 > rounds).then(|| format!("{undecided} histories in {rounds} runs were not decided")),
-    )
-    .collect()
+    idle.chain((undecided > 0).then(|| format!("{undecided} histories in {rounds} runs were not decided")))
+        .collect()
 }
 
 /// Writes a column for each system, and omits empty rows.
@@ -151,6 +152,15 @@ const PROBE_ROWS: &[Row] = &[
     ("disconnects in each blackout", |o| {
         o.blackouts.iter().map(|it| it.disconnects.to_string()).collect::<Vec<_>>().join(" ")
     }),
+    ("libraries: replies, locks", |o| {
+        o.contest
+            .as_ref()
+            .map(|it| format!("{}, {}", it.replies, it.grants.values().sum::<usize>()))
+            .unwrap_or_default()
+    }),
+    ("contenders that lost a session", |o| {
+        o.contest.as_ref().map(|it| it.lost.len().to_string()).unwrap_or_default()
+    }),
     ("requests without a reply", |o| o.incidents.unanswered.to_string()),
     ("error codes", |o| counts(&o.incidents.errors)),
     ("closed by the proxy", |o| counts(&o.proxy_closes)),
@@ -204,6 +214,10 @@ mod tests {
         assert!(of(&[(0, 0), (5, 0)]).is_empty());
         assert_eq!(of(&[(0, 0), (0, 0)]), ["set: nothing was checked"]);
         assert_eq!(of(&[(5, 1)]), ["1 histories in 1 runs were not decided"]);
+        assert_eq!(
+            of(&[vec![(5, 0); 99], vec![(5, 1)]].concat()),
+            ["1 histories in 100 runs were not decided"]
+        );
     }
 
     #[test]

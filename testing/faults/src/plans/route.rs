@@ -8,11 +8,12 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 
-use tokio::io::copy_bidirectional_with_sizes as copy;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes as copy};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
+use super::contest::tap::Tap;
 use crate::network;
 
 /// Bytes per read: the size of a loopback packet.
@@ -38,16 +39,19 @@ pub struct Route {
 
 impl Route {
     pub async fn open(endpoints: &Endpoints) -> io::Result<Route> {
+        Route::with_tap(endpoints, None).await
+    }
+
+    pub async fn with_tap(endpoints: &Endpoints, tap: Option<Rc<Tap>>) -> io::Result<Route> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, Endpoints { addresses, tls, host }) = (listener.local_addr()?, endpoints.clone());
-        let connect_string = vec![address.to_string(); addresses.len()].join(",");
+        let (address, endpoints) = (listener.local_addr()?, endpoints.clone());
+        let connect_string = vec![address.to_string(); endpoints.addresses.len()].join(",");
         let next = Rc::new(Cell::new(0));
         let (mut task, position) = (JoinSet::new(), next.clone());
         task.spawn_local(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                let address = addresses[position.replace(position.get() + 1) % addresses.len()];
-                connections.spawn_local(forward(client, address, tls.clone(), host));
+                connections.spawn_local(forward(client, endpoints.clone(), position.clone(), tap.clone()));
             }
         });
         Ok(Route { address, connect_string, next, _task: task })
@@ -64,20 +68,35 @@ impl Route {
     }
 }
 
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
+
 async fn forward(
     mut client: TcpStream,
-    address: SocketAddr,
-    tls: Option<TlsConnector>,
-    host: Option<u8>,
-) -> io::Result<(u64, u64)> {
-    let socket = host.map_or_else(TcpSocket::new_v4, |host| network::within(host, TcpSocket::new_v4))?;
-    let mut server = socket.connect(address).await?;
+    endpoints: Endpoints,
+    next: Rc<Cell<usize>>,
+    tap: Option<Rc<Tap>>,
+) -> io::Result<()> {
     client.set_nodelay(true)?;
+    let server = dial(endpoints, &next);
+    match tap {
+        Some(tap) => tap.relay(client, server).await,
+        None => _ = copy(&mut client, &mut server.await?, BUFFER, BUFFER).await?,
+    }
+    Ok(())
+}
+
+async fn dial(
+    Endpoints { addresses, tls, host }: Endpoints,
+    next: &Cell<usize>,
+) -> io::Result<Box<dyn Stream>> {
+    let address = addresses[next.replace(next.get() + 1) % addresses.len()];
+    let socket = host.map_or_else(TcpSocket::new_v4, |host| network::within(host, TcpSocket::new_v4))?;
+    let server = socket.connect(address).await?;
     server.set_nodelay(true)?;
     match tls {
-        Some(tls) => {
-            copy(&mut client, &mut tls.connect(address.ip().into(), server).await?, BUFFER, BUFFER).await
-        }
-        None => copy(&mut client, &mut server, BUFFER, BUFFER).await,
+        Some(tls) => Ok(Box::new(tls.connect(address.ip().into(), server).await?)),
+        None => Ok(Box::new(server)),
     }
 }

@@ -1,6 +1,6 @@
 //! Selects the plans, runs their trials, and prints the reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use super::args::Arguments;
 use super::cases::CASES;
+use super::contest::caller::Commands;
 use super::deployment::Program;
 use super::mixes::Mixer;
 use super::plan::{self, Plan, System};
@@ -65,6 +66,9 @@ fn plans(arguments: &Arguments) -> Result<Vec<(String, Plan)>> {
     texts.extend(
         arguments.seeds.clone().into_iter().flatten().map(|seed| (format!("seed-{seed}"), seeds::plan(seed))),
     );
+    for seed in arguments.library_seeds.clone().into_iter().flatten() {
+        texts.push((format!("library-seed-{seed}"), seeds::library_plan(seed)));
+    }
     if let Some(seeds) = arguments.mixes.clone() {
         let library = if arguments.list {
             Ok(())
@@ -101,6 +105,7 @@ struct Runner<'a> {
     arguments: &'a Arguments,
     dir: &'a Path,
     programs: BTreeMap<System, Program>,
+    callers: Commands,
 }
 
 impl<'a> Runner<'a> {
@@ -128,7 +133,12 @@ impl<'a> Runner<'a> {
         if systems == [System::Zookeeper] && plans.iter().any(|(_, plan)| !plan.measures()) {
             return Err(Failure::Run("workloads need Ostler; add it to --systems".into()));
         }
-        Ok(Runner { arguments, dir, programs })
+        let mut callers = Commands::new();
+        for &library in plans.iter().flat_map(|(_, plan)| &plan.libraries).collect::<BTreeSet<_>>() {
+            let script = arguments.build_caller.as_ref().ok_or_else(|| missing("--build-caller"))?;
+            callers.insert(library, library.build(script)?);
+        }
+        Ok(Runner { arguments, dir, programs, callers })
     }
 
     /// Prints each report as soon as its run has ended.
@@ -185,6 +195,7 @@ impl<'a> Runner<'a> {
                 program: program.clone(),
                 proxied: system == System::Proxied,
                 porcupine: self.arguments.porcupine.clone(),
+                callers: self.callers.clone(),
             };
             let dir = dir.join(format!("{}-{}", plan::name(&system), report.attempts.len() + 1));
             outcomes.insert(system, trial.spawn(&dir)?);

@@ -41,6 +41,55 @@ pub fn plan(seed: u64) -> String {
     options.join(" ")
 }
 
+/// Returns the options of a plan with all libraries. These plans are a series of their own.
+pub fn library_plan(seed: u64) -> String {
+    let rng = &mut Rng::with_seed(seed);
+    let timeout_ms = 1_000 * rng.u64(6..=18);
+    let (faults, length_ms) = match rng.u8(..3) {
+        0 => resume_without_commits(rng, timeout_ms),
+        1 => resume_before_election(rng, timeout_ms),
+        _ => short_interruption(rng, timeout_ms),
+    };
+    let (timeout, seconds) = (timeout_ms / 1_000, length_ms.div_ceil(1_000));
+    format!("--libraries --rng-seed {seed} --timeout {timeout} --seconds {seconds} {faults}")
+}
+
+/// A follower's clients have to move while the only remaining majority has a bad disk. Returns the options and their length in ms.
+fn resume_without_commits(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
+    let disk = pick(rng, "stalled-disk: stalled-disk: slow-disk:sync=1s, slow-disk:sync=3s,");
+    let (on, lasts) = (pick(rng, "follower follower leader"), rng.u64(timeout_ms / 2..timeout_ms));
+    let (loss, at) = (pick(rng, "down down down pause outage"), rng.u64(200..1_500));
+    let faults =
+        format!("--condition {disk}on={on},for={lasts}ms --condition {loss}:on=last-follower,at={at}ms");
+    (faults, lasts + timeout_ms / 2)
+}
+
+/// Holders resume late, and the servers that know of it fail before they can commit it.
+fn resume_before_election(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
+    let resume = rng.u64(timeout_ms / 2..timeout_ms * 9 / 10);
+    let (stall, crash) = (resume - rng.u64(300..1_200), resume + rng.u64(500..1_800));
+    let (absence, loss) = (pick(rng, "outage outage down"), pick(rng, "outage outage unplug pause down"));
+    let (absent, restart) = (crash - stall, rng.u64(300..1_000));
+    let stalled = absent + restart;
+    let faults = format!(
+        "--late-resume {resume}ms --condition stalled-disk:on=follower,at={stall}ms,for={stalled}ms \
+         --condition {absence}:on=last-follower,at={stall}ms,for={absent}ms \
+         --condition down:on=follower,at={crash}ms,for={restart}ms --condition {loss}:on=leader,at={crash}ms"
+    );
+    (faults, crash + timeout_ms)
+}
+
+/// A server or its links pause while all disks are equally slow.
+fn short_interruption(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
+    let sync = pick(rng, "20ms 500ms 1s 2s");
+    let fault = pick(rng, "pause:on=leader pause:on=last-follower outage:on=leader outage:on=all");
+    let (at, lasts) = (rng.u64(1_000..5_000), rng.u64(500..=3_000));
+    (
+        format!("--condition slow-disk:sync={sync} --condition {fault},at={at}ms,for={lasts}ms"),
+        at + lasts + timeout_ms,
+    )
+}
+
 /// Returns four blackouts, each twice as long as the one before. The last takes between half of the timeout and all of it.
 fn blackouts(rng: &mut Rng, timeout_ms: u64) -> String {
     let first = rng.u64(timeout_ms / 16..=timeout_ms / 8);
@@ -89,6 +138,16 @@ pub fn pick(rng: &mut Rng, words: &'static str) -> &'static str {
 mod tests {
     use super::*;
     use crate::plans::plan::Plan;
+
+    #[test]
+    fn library_seeds_give_valid_plans_of_every_kind() {
+        let plans: String =
+            (0..200).map(|seed| Plan::parse(&library_plan(seed)).unwrap().to_string()).collect();
+        for part in ["late-resume", "stalled-disk:on=leader", "slow-disk:sync=2s", "timeout 6", "timeout 18"]
+        {
+            assert!(plans.contains(part), "{part}");
+        }
+    }
 
     #[test]
     fn seeds_give_valid_plans_of_every_kind() {

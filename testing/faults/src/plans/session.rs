@@ -13,9 +13,12 @@ use super::route::{Endpoints, Route};
 use crate::client::{Error, stock};
 use crate::timeline::Timeline;
 
+pub const PERSISTENT: zk::CreateOptions<'static> =
+    zk::CreateMode::Persistent.with_acls(zk::Acls::anyone_all());
 const RETRY: Duration = Duration::from_millis(100);
 
 /// State shared by all sessions of a trial.
+#[derive(Clone)]
 pub struct Context {
     pub endpoints: Endpoints,
     pub timeout: Duration,

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::clients::{self, REGISTERS};
+use super::contest::caller::{Caller, Commands};
 use super::deployment::{self, Program};
 use super::diagnosis::Truth;
 use super::injector::Injector;
@@ -40,6 +41,7 @@ pub struct Trial {
     pub program: Program,
     pub proxied: bool,
     pub porcupine: Option<PathBuf>,
+    pub callers: Commands,
 }
 
 /// The entry point of the child process.
@@ -99,7 +101,7 @@ impl Trial {
         let mut outcome = Outcome::default();
         let checked = if self.plan.measures() {
             let history;
-            (outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints, first_host)?;
+            (outcome, history) = self.measure(&mut ensemble, &links, &roles, endpoints, first_host, dir)?;
             self.check(&mut ensemble, &history, dir, &mut outcome)
         } else {
             self.run_workloads(&mut ensemble, &links, &roles, proxy.as_ref(), dir, &mut outcome)
@@ -180,6 +182,7 @@ impl Trial {
         roles: &[usize],
         endpoints: Endpoints,
         first_host: Option<Endpoints>,
+        dir: &Path,
     ) -> Result<(Outcome, Vec<Request>)> {
         let (plan, timeline, addresses) =
             (self.plan.clone(), ensemble.timeline.clone(), ensemble.addresses());
@@ -197,9 +200,11 @@ impl Trial {
             timeline: timeline.clone(),
             incidents: Default::default(),
         };
+        let start = |&library| Caller::start(library, &self.callers[&library], dir, &timeline);
+        let callers = plan.libraries.iter().map(start).collect::<Result<_>>()?;
         let (announce, announced) = mpsc::channel();
         let clients = std::thread::spawn(move || {
-            block_on(clients::run(&plan, context, first_host, |phases| _ = announce.send(phases)))
+            block_on(clients::run(&plan, context, first_host, callers, |phases| _ = announce.send(phases)))
         });
         let panicked = || Failure::Run("the clients' thread panicked".into());
         let Ok(phases) = announced.recv() else {

@@ -123,11 +123,12 @@ impl Load {
         for (workload, root) in &roots {
             let judged = histories.check_history(*workload, &tree, root);
             round.checked.insert(name(workload), judged.checked);
-            round.undecided += judged.undecided;
             round.violations.extend(judged.violations);
             if let (Workload::Register, Some(program)) = (workload, &self.porcupine) {
                 let history = histories.register.borrow();
                 round.violations.extend(porcupine::check(program, &history, &tree, root, &self.dir)?);
+            } else {
+                round.undecided += judged.undecided;
             }
         }
         if round.violations.is_empty() {

@@ -95,7 +95,8 @@ static void closed_session_cannot_come_back(void) {
 }
 
 static void silent_client_expires(void) {
-    struct client *c = connected_to(proxy_address(), 1000, NULL), *other = connected();
+    /* Long enough to reconnect if a server is killed during the set-up. */
+    struct client *c = connected_to(proxy_address(), 4000, NULL), *other = connected();
     char path[128];
     snprintf(path, sizeof path, "%s", fresh(c));
     make_ephemeral(c, under(path, "e"));
@@ -110,7 +111,7 @@ static void silent_client_expires(void) {
     wait_expired(late);
 }
 
-static void idle_client_is_kept_by_pings(void) {
+static struct client *owner_of_idle_session(void) {
     struct client *c = connected_to(server_address(), 2000, NULL), *other = connected();
     const char *path = fresh(c);
     make_ephemeral(c, under(path, "e"));
@@ -118,9 +119,13 @@ static void idle_client_is_kept_by_pings(void) {
     sleep(5);
     catch_up(other);
     SAME(stat_of(other, under(path, "e")).ephemeralOwner, zoo_client_id(c->handle)->client_id);
-    SAME(c->connects, 1);
     SAME(c->expired, 0);
+    return c;
 }
+
+static void idle_client_is_kept_by_pings(void) { owner_of_idle_session(); }
+
+static void idle_client_stays_connected(void) { SAME(owner_of_idle_session()->connects, 1); }
 
 static void session_and_data_survive_kill(void) {
     struct client *c = connected_to(proxy_address(), 30000, NULL);
@@ -206,6 +211,7 @@ const struct test_case session_cases[] = {
     {"closed_session_cannot_come_back", closed_session_cannot_come_back},
     {"silent_client_expires", silent_client_expires},
     {"idle_client_is_kept_by_pings", idle_client_is_kept_by_pings},
+    {"idle_client_stays_connected", idle_client_stays_connected},
     {"session_and_data_survive_kill", session_and_data_survive_kill},
     {"watches_survive_server_restart", watches_survive_server_restart},
     {"chroot", chroot_client},

@@ -268,9 +268,11 @@ cases.session_is_taken_over = async (root) => {
 };
 
 cases.silent_client_expires = async (root) => {
-    const c = await connect(PROXY, 1000);
+    // Long enough to reconnect if a server is killed during the set-up.
+    const c = await connect(PROXY, 4000);
     const other = await connect();
     await c.create(`${root}/e`, null, CreateMode.EPHEMERAL);
+    while (!await other.exists(`${root}/e`));
     const expired = c.once('expired');
     await control('stall');
     await gone(other, `${root}/e`);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_diagnosis::health::note::{self, Kind, Note};
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
 use ostler_diagnosis::survival::{MemberReport, MemberState, Survival};
 use ostler_peers::AskError;
@@ -234,9 +234,10 @@ impl Overview {
             progress: answers.iter().flat_map(|status| status.progress.iter().cloned()).collect(),
             members: members
                 .into_iter()
-                .map(|ConfiguredMember { id, role, address, .. }| {
+                .zip(&notes)
+                .map(|(ConfiguredMember { id, role, address, .. }, notes)| {
                     let state = match statuses.get(&id) {
-                        Some(status) => State::from_status(status, newest),
+                        Some(status) => State::from_status(status, notes, newest),
                         None => {
                             if has_link(id) {
                                 State::Connected { reason: error(id) }
@@ -321,7 +322,7 @@ impl Member {
 }
 
 impl State {
-    fn from_status(status: &MemberStatus, newest: Zxid) -> State {
+    fn from_status(status: &MemberStatus, notes: &[Note], newest: Zxid) -> State {
         let MemberStatus { version, up_since_ms, .. } = status.clone();
         let Some(mode) = status.mode.clone() else {
             // The remedy is in `health`.
@@ -343,7 +344,7 @@ impl State {
             latency_max_ms: status.latency_max_ms,
             memory_used_bytes: status.memory_used_bytes,
             memory_limit_bytes: status.memory_limit_bytes,
-            trouble: Notes::read(&status.notes).trouble,
+            trouble: note::texts(notes).trouble,
         })
     }
 }

@@ -30,7 +30,7 @@ pub enum Fault {
     Lagging,
 }
 
-/// What is known about one member.
+/// The inputs from one member to [`Survival::of_members`].
 pub struct MemberState<'a> {
     pub id: i64,
     pub server: &'a Server,

@@ -197,11 +197,11 @@ class Operator:
     def deploy_the_earlier_release(self) -> None:
         """On the same hosts, as that release's own page says."""
         self.workstation.profile = ""
-        install, empty = self.earlier_manual.blocks("deploy", "1. Install")
+        [install] = self.earlier_manual.blocks("deploy", "1. Install")
         for host in self.servers:
             host.run(f"dpkg --purge ostler; rm -rf {DATA} {CONFIGURATION.parent}")
             host.run(install.line("apt install"))
-            host.run(empty.text())
+            host.wait_for("ostler status")
         self.form_ensemble(self.earlier_manual)
 
     def upgrade(self) -> None:

@@ -22,7 +22,7 @@ NEEDS_SERVER = False
 ONLY_BY_NAME = True
 
 # The commit of the release that downgrade.md goes back to.
-RELEASED = "c242f69b"
+RELEASED = "6e172285"
 
 
 def prepare(kit: Kit) -> None:

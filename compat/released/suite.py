@@ -32,7 +32,7 @@ LIMIT_S = 900
 # Number of adjacent ports, for the checks that take the first one as an argument.
 PORTS = {"check-data": 1, "check-program": 2, "check-http": 12}
 # Checks whose ports are part of their data.
-FIXED_PORTS = ("check", "check-new", "reload")
+FIXED_PORTS = ("check", "check-new", "check-markers", "reload")
 # Checks whose first argument is the checkout.
 OF_SOURCES = ("check-program", "check-fixture")
 

@@ -100,17 +100,22 @@ pub const CASES: &[(&str, &str)] = &[
         "--libraries --condition slow-disk:on=follower,sync=3s --condition down:on=last-follower,at=1s \
          --seconds 14 --timeout 6",
     ),
+    // Without writes, the servers do not know yet that their disks are slow.
     (
         "slow-disks-pause",
-        "--libraries --condition slow-disk:sync=2s --condition pause:on=leader,at=3s,for=2s \
+        "--libraries --idle 6s --condition slow-disk:sync=2s,at=2s --condition pause:on=leader,at=3s,for=2s \
          --seconds 18 --timeout 12 --goal no-election",
     ),
     (
         "slow-disks-outage",
-        "--libraries --condition slow-disk:sync=2s --condition outage:at=3s,for=2s \
+        "--libraries --idle 6s --condition slow-disk:sync=2s,at=2s --condition outage:at=3s,for=2s \
          --seconds 18 --timeout 12 --goal no-election",
     ),
-    ("outage-half-timeout", "--libraries --condition outage:at=1s,for=3s --timeout 6"),
+    (
+        "outage-half-timeout",
+        "--libraries --idle 22s --condition outage:at=2s,for=3s,every=7500ms \
+         --seconds 24 --timeout 6 --goal connected",
+    ),
 ];
 
 #[cfg(test)]

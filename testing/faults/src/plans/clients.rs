@@ -18,6 +18,7 @@ use super::plan::Plan;
 use super::route::Endpoints;
 use super::session::{Context, PERSISTENT, Session};
 use crate::ensemble::RECOVERY_TIMEOUT;
+use crate::server::POLL_INTERVAL;
 use crate::workload::register::{Input, Output, Request};
 use crate::{Failure, Result};
 
@@ -46,7 +47,7 @@ pub async fn run(
         .await
         .unwrap_or_else(|late| Err(late.into()));
     let sessions = sessions.map_err(|error| Failure::Run(format!("cannot set up the clients: {error}")))?;
-    let phases = Phases::after(context.timeline.elapsed(), plan.length);
+    let phases = Phases::after(context.timeline.elapsed(), plan);
     announce(phases);
     let mut contest = sessions.contest;
     if let Some(contest) = &mut contest {
@@ -188,6 +189,9 @@ impl Clients {
         let mut rng = fastrand::Rng::with_seed(index as u64);
         let (mut id, mut worker, mut created, mut version) = (None, 0, None, 0);
         for step in 0_u64.. {
+            while self.phases.is_idle(self.now()) {
+                sleep(POLL_INTERVAL).await;
+            }
             let client = session.client().await;
             if id.replace(client.session_id()) != Some(client.session_id()) {
                 // Reads are monotonic only within a session.

@@ -30,12 +30,23 @@ pub struct Phases {
     pub calm: Duration,
     pub begin: Duration,
     pub end: Duration,
+    idle: Duration,
 }
 
 impl Phases {
-    pub fn after(now: Duration, length: Duration) -> Phases {
+    pub fn after(now: Duration, plan: &Plan) -> Phases {
         let calm = now + WARM_UP;
-        Phases { calm, begin: calm + CALM, end: calm + CALM + length }
+        Phases {
+            calm,
+            begin: calm + CALM,
+            end: calm + CALM + plan.length,
+            idle: plan.idle.unwrap_or_default(),
+        }
+    }
+
+    /// Whether the clients have to refrain from requests.
+    pub fn is_idle(&self, now: Duration) -> bool {
+        (self.begin..self.begin + self.idle).contains(&now)
     }
 
     pub fn death(&self) -> Duration {
@@ -164,7 +175,7 @@ pub struct Outcome {
 impl Observations {
     /// Returns an outcome with the figures that clients can observe.
     pub fn summarise(&self, plan: &Plan, phases: Phases) -> Outcome {
-        let Phases { calm, begin, end } = phases;
+        let Phases { calm, begin, end, .. } = phases;
         let of = |operation| self.samples.iter().filter(move |sample| sample.operation == operation);
         let probe = |index| {
             let own = |operation| of(operation).filter(move |sample| sample.client == index);
@@ -267,7 +278,7 @@ mod tests {
             ..Observations::default()
         };
         let plan = Plan::parse("--servers 1 --dead-client").unwrap();
-        seen.summarise(&plan, Phases::after(Duration::ZERO, plan.length))
+        seen.summarise(&plan, Phases::after(Duration::ZERO, &plan))
     }
 
     #[test]

@@ -87,6 +87,9 @@ pub struct Options {
     /// Disconnect the libraries' idle holders at the start of the fault phase, and let them resume after this time
     #[arg(long, value_name = "TIME", value_parser = duration)]
     late_resume: Option<Duration>,
+    /// Let the clients that measure or contend only ping for this time at the start of the fault phase
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    idle: Option<Duration>,
     /// Judge only the guarantees, which do not depend on the speed of the machine
     #[arg(long)]
     only_guarantees: bool,
@@ -133,6 +136,7 @@ pub struct Plan {
     pub moving_client: bool,
     pub libraries: BTreeSet<Library>,
     pub late_resume: Option<Duration>,
+    pub idle: Option<Duration>,
     pub only_guarantees: bool,
     pub conditions: Vec<Condition>,
     pub loads: Vec<Load>,
@@ -157,6 +161,7 @@ impl Plan {
             moving_client: false,
             libraries: BTreeSet::new(),
             late_resume: None,
+            idle: None,
             only_guarantees: false,
             conditions: Vec::new(),
             loads: Vec::new(),
@@ -184,6 +189,7 @@ impl Plan {
             self.libraries = libraries.iter().copied().collect();
         }
         self.late_resume = options.late_resume.or(self.late_resume);
+        self.idle = options.idle.or(self.idle);
         self.only_guarantees |= options.only_guarantees;
         self.conditions.extend_from_slice(&options.condition);
         self.loads.extend_from_slice(&options.load);
@@ -253,14 +259,17 @@ impl Plan {
         {
             return Err("--workload excludes --tls, --dead-client, --moving-client, --load and --goal".into());
         }
-        if !self.measures() && !self.libraries.is_empty() {
-            return Err("--workload excludes --libraries".into());
+        if !self.measures() && (!self.libraries.is_empty() || self.idle.is_some()) {
+            return Err("--workload excludes --libraries and --idle".into());
         }
         if self
             .late_resume
             .is_some_and(|time| self.libraries.is_empty() || time.is_zero() || time >= self.length)
         {
             return Err("--late-resume needs --libraries, and a time within the fault phase".into());
+        }
+        if self.idle.is_some_and(|time| time >= self.length) {
+            return Err("--idle must end within the fault phase".into());
         }
         if self.settings.iter().any(|setting| setting.contains(char::is_whitespace)) {
             return Err("--set takes no spaces".into());
@@ -314,6 +323,7 @@ impl fmt::Display for Plan {
             write!(f, " --libraries={}", self.libraries.iter().map(name).collect::<Vec<_>>().join(","))?;
         }
         self.late_resume.iter().try_for_each(|time| write!(f, " --late-resume {}ms", time.as_millis()))?;
+        self.idle.iter().try_for_each(|time| write!(f, " --idle {}ms", time.as_millis()))?;
         f.write_str(if self.only_guarantees { " --only-guarantees" } else { "" })?;
         self.memory_mib.iter().try_for_each(|limit| write!(f, " --memory {limit}"))?;
         if !self.measures() {
@@ -367,7 +377,9 @@ mod tests {
         let text = "--servers 3 --seconds 9 --timeout 2 --workload set,lock --clients 2 --client own --rng-seed 7 \
                     --set snapCount=50 --condition wipe";
         assert_eq!(Plan::parse(text).unwrap().to_string(), text);
-        for options in ["--libraries --late-resume 1500ms", "--libraries=c,zookeeper --only-guarantees"] {
+        for options in
+            ["--libraries --late-resume 1500ms --idle 500ms", "--libraries=c,zookeeper --only-guarantees"]
+        {
             let text = format!("--servers 3 --seconds 9 --timeout 6 {options}");
             assert_eq!(Plan::parse(&text).unwrap().to_string(), text);
         }
@@ -383,6 +395,7 @@ mod tests {
             "--condition wipe",
             "--client own",
             "--late-resume 1s",
+            "--idle 8s",
             "--libraries --late-resume 8s",
             "--libraries --workload set",
             "--workload set --goal calm",

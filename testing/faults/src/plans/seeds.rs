@@ -57,7 +57,7 @@ pub fn library_plan(seed: u64) -> String {
 /// A follower's clients have to move while the only remaining majority has a bad disk. Returns the options and their length in ms.
 fn resume_without_commits(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
     let disk = pick(rng, "stalled-disk: stalled-disk: slow-disk:sync=1s, slow-disk:sync=3s,");
-    let (on, lasts) = (pick(rng, "follower follower leader"), rng.u64(timeout_ms / 2..timeout_ms));
+    let (on, lasts) = (pick(rng, "follower follower leader"), rng.u64(timeout_ms * 3 / 5..timeout_ms));
     let (loss, at) = (pick(rng, "down down down pause outage"), rng.u64(200..1_500));
     let faults =
         format!("--condition {disk}on={on},for={lasts}ms --condition {loss}:on=last-follower,at={at}ms");
@@ -66,7 +66,7 @@ fn resume_without_commits(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
 
 /// Holders resume late, and the servers that know of it fail before they can commit it.
 fn resume_before_election(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
-    let resume = rng.u64(timeout_ms / 2..timeout_ms * 9 / 10);
+    let resume = rng.u64(timeout_ms * 3 / 4..timeout_ms * 19 / 20);
     let (stall, crash) = (resume - rng.u64(300..1_200), resume + rng.u64(500..1_800));
     let (absence, loss) = (pick(rng, "outage outage down"), pick(rng, "outage outage unplug pause down"));
     let (absent, restart) = (crash - stall, rng.u64(300..1_000));
@@ -79,15 +79,15 @@ fn resume_before_election(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
     (faults, crash + timeout_ms)
 }
 
-/// A server or its links pause while all disks are equally slow.
+/// A server or its links pause while all disks are equally slow, which idle servers have not noticed.
 fn short_interruption(rng: &mut Rng, timeout_ms: u64) -> (String, u64) {
     let sync = pick(rng, "20ms 500ms 1s 2s");
     let fault = pick(rng, "pause:on=leader pause:on=last-follower outage:on=leader outage:on=all");
-    let (at, lasts) = (rng.u64(1_000..5_000), rng.u64(500..=3_000));
-    (
-        format!("--condition slow-disk:sync={sync} --condition {fault},at={at}ms,for={lasts}ms"),
-        at + lasts + timeout_ms,
-    )
+    let (at, lasts) = (rng.u64(2_000..6_000), rng.u64(500..=3_000));
+    let idle = if rng.bool() { format!("--idle {}ms", at + lasts) } else { String::new() };
+    let faults =
+        format!("{idle} --condition slow-disk:sync={sync},at=2s --condition {fault},at={at}ms,for={lasts}ms");
+    (faults, at + lasts + timeout_ms)
 }
 
 /// Returns four blackouts, each twice as long as the one before. The last takes between half of the timeout and all of it.

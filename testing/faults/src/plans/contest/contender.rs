@@ -86,6 +86,7 @@ impl Contender {
             if self.role == Role::Idle && client.holds(&self.lock) {
                 self.idle(client, phases).await?;
             }
+            client.wait(|_| !phases.is_idle(self.now())).await?;
             let started = self.now();
             if self.turn(client, locks).await? {
                 self.progress.has_recovered.set(started > phases.end);

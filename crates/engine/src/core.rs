@@ -28,7 +28,6 @@ mod removal;
 mod scheduling;
 mod service;
 mod session_reports;
-mod silences;
 mod slow_commits;
 mod survival;
 
@@ -456,18 +455,8 @@ impl Core {
 
     /// Accepts a frontend's commands, handshakes and session activity.
     pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
-        let FrontendRequests {
-            frontend,
-            commands,
-            handshakes,
-            touches,
-            detached,
-            heard_through,
-            barrier,
-            installs,
-        } = requests;
-        touches.iter().for_each(|&(session, _)| self.replica.silence.touch(session, now));
-        self.replica.detach(detached);
+        let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
+            requests;
         self.contact.heard(frontend, touches, heard_through, barrier);
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
@@ -482,7 +471,6 @@ impl Core {
         self.lease.set_quorum_stopped(self.is_quorum_stopped());
         self.retry_silent_fetchers(now);
         self.count_log_syncs();
-        self.announce_detached(now);
         self.share_load(now);
         self.expedite_resumes(now);
         self.forget_added_prospects();
@@ -532,7 +520,6 @@ impl Core {
             self.findings.all.set_stopped(slot, false);
         }
         self.repeat_findings();
-        self.replica.silence.detached.repeat_to(node);
         self.contact.forget(node);
         self.edited_lines.forget(node);
         self.clock.linked();
@@ -634,9 +621,6 @@ impl Core {
                     if let Some(round) = message.answered_round() {
                         self.handle_round_answer(node, round, now);
                     }
-                    if let Some(servers) = message.confirmation_subject() {
-                        self.replica.silence.renewing(servers, now);
-                    }
                     self.consensus(node, message)?;
                 }
             }
@@ -647,11 +631,11 @@ impl Core {
                 // A server that has stepped down never leads again in the same term. The sender forwards its commands
                 // again when it learns of the next leader, so the frame is dropped.
             }
-            PeerFrame::NotLeading { .. } => {}
+            PeerFrame::NotLeading { .. } | PeerFrame::Obsolete => {}
             PeerFrame::Report(report) => self.handle_report(node, report, now),
             PeerFrame::ReportAck { number, commit } => {
                 if self.replicator.leader() == Some(node) {
-                    self.handle_report_ack(node, number, commit, now);
+                    self.handle_report_ack(node, number, commit);
                 }
             }
             PeerFrame::SnapshotFailed { .. } => self.handle_fetch_failure(node),
@@ -666,8 +650,6 @@ impl Core {
                 self.settings.ensemble.sharing().fan_out.set_remote(node, paths, now)
             }
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
-            PeerFrame::Silences(silences) => self.handle_silences(node, &silences, now),
-            PeerFrame::Detached { applied, sessions } => self.handle_detached(applied, &sessions, now),
             PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
             PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
             PeerFrame::Service(frame) => self.handle_service_report(node, *frame, now),
@@ -942,9 +924,6 @@ impl Core {
                 && self.forwarded_to.replace((leader, term)) != Some((leader, term))
             {
                 self.forward_again();
-                if leader != self.replicator.node_id() {
-                    self.replica.silence.detached.repeat_to(leader);
-                }
             }
             if known.0 != had.0 {
                 self.status.leader_changes += u64::from(known.0.is_some());
@@ -1039,7 +1018,7 @@ impl Core {
             }
         }
         for (number, commit) in output.confirmed {
-            self.confirmed(number, commit, now);
+            self.confirmed(number, commit);
         }
         self.committed.extend(output.committed);
     }
@@ -1107,7 +1086,6 @@ impl Core {
         let change = leadership::to_tree(&change);
         self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
         self.note_membership();
-        self.replica.silence.membership_changed();
         self.service.report_soon();
         self.compare_software();
         self.has_leader_work = true;

@@ -6,15 +6,14 @@
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: stalls of its event loop do not count against any session.
 //!
-//! The extra third is the serving lease, and never less than the shortest one. Silence accumulates across stalls and
-//! elections, and a client that may have had to reconnect gets one extra third however many there are (decision 3). No
-//! lease covers a session without a connection, so it gets at most that third, whatever its server does.
+//! The extra third is the serving lease, and never less than the shortest one. A new leader does not know which servers have
+//! answered a client, or still do, so every session gets it after an election. So does one that moves to another server. A client that
+//! may have had to reconnect after stalls gets one extra third however many there are (decision 3).
 //!
 //! Overdue sessions expire in deadline order, subject to the configured rate limit. A session that the limit delays is
 //! checked again before it expires.
 
 mod alarm;
-mod earlier_leases;
 mod expiry_rate;
 
 use std::collections::BTreeMap;
@@ -25,24 +24,24 @@ use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Generation, NodeId, SessionId, Slot};
+use ostler_types::{Generation, SessionId, Slot};
 
 use crate::Evidence;
 use crate::command::CommandBuffer;
 use crate::deadlines::Deadlines;
 use crate::evidence::Findings;
 use crate::sender_clock::SenderClock;
-use crate::silence::{DetachedSession, INTERRUPTED_MS, Silences, SilentSession};
 use crate::stalls::{Stall, StallDetector};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
-pub(crate) use earlier_leases::EarlierLeases;
 use expiry_rate::ExpiryRateLimiter;
 
 /// A gap in the leader's loop longer than this is a stall. While there are sessions, the loop runs twice as often.
 const STALL_MS: Millis = Millis(100);
 /// After a stall this long, clients may have given up on their connections.
 const LONG_STALL_MS: Millis = Millis(1_000);
+/// A server's reports count as interrupted after this gap, which is five report intervals.
+const INTERRUPTED_MS: Millis = Millis(500);
 /// Maximum number of expiries proposed per round, so that other commands can be interleaved.
 const ROUND_EXPIRIES: usize = 128;
 /// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
@@ -82,18 +81,6 @@ enum ExpiryCheck {
     Overdue,
 }
 
-/// The source of the time at which a session was last heard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Heard {
-    InThisTerm,
-    /// The time is the start of the term.
-    Earlier,
-    /// The time was derived from the silence that the session's server has measured.
-    Measured {
-        had_outage: bool,
-    },
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
     at: MonoTime,
@@ -101,24 +88,17 @@ struct Deadline {
     known_through: Option<MonoTime>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Detached {
-    /// The client has not been served since.
-    since: MonoTime,
-    /// Total stall time of the leader when it learnt of that.
-    stalled: Millis,
-}
-
 #[derive(Debug)]
 struct Liveness {
     timeout_ms: u32,
     generation: Generation,
     last_heard: MonoTime,
-    heard: Heard,
+    /// Until this time, the client may be answered by a process whose reports never reach this leader.
+    unreported_until: MonoTime,
     /// Total stall time of the leader when the session was last heard.
     stalled_when_heard: Millis,
-    /// Set if the session has no connection.
-    detached: Option<Detached>,
+    /// Set if the session's connection has ended with its server's process. Later processes cannot serve this generation.
+    is_detached: bool,
     /// The server that owns the session.
     server: Slot,
     /// The session's current deadline in the queue. Entries with other deadlines are stale.
@@ -127,16 +107,6 @@ struct Liveness {
     ending: bool,
     /// Whether the session had less than a third of its timeout left at the last check, and has not been heard since.
     is_late: bool,
-}
-
-impl Liveness {
-    /// Brings the next check forward. The delay lets the servers resend their reports and attaches first.
-    fn check_soon(&mut self, session: SessionId, deadlines: &mut Deadlines, now: MonoTime) {
-        if now + INTERRUPTED_MS < self.queued {
-            self.queued = now + INTERRUPTED_MS;
-            deadlines.insert(self.queued, session);
-        }
-    }
 }
 
 /// The state of a server's reports, in this server's time.
@@ -148,23 +118,38 @@ struct Reports {
     last: MonoTime,
     /// End of the last interruption of reports.
     interrupted_until: Option<MonoTime>,
-    /// The last report of the server's previous process, and the first one of its current process.
-    restart: Option<(MonoTime, MonoTime)>,
+    /// The first report after the server's last restart.
+    restarted: MonoTime,
     /// The number of the last report.
     number: Option<u64>,
 }
 
 impl Reports {
     fn new(now: MonoTime) -> Reports {
-        let heard_through = MonoTime::ZERO;
-        Reports { heard_through, first: now, last: now, interrupted_until: None, restart: None, number: None }
+        let (heard_through, restarted) = (MonoTime::ZERO, MonoTime::ZERO);
+        Reports { heard_through, first: now, last: now, interrupted_until: None, restarted, number: None }
     }
 
     /// Whether an interruption after `since` may have cost clients time. One that ended with a restart has closed their connections,
     /// and they could go to other servers meanwhile.
     fn was_interrupted(&self, since: MonoTime) -> bool {
-        let restarted = self.restart.map_or(MonoTime::ZERO, |(_, first)| first);
-        self.interrupted_until.is_some_and(|until| until > since.max(restarted))
+        self.interrupted_until.is_some_and(|until| until > since.max(self.restarted))
+    }
+}
+
+/// The leases under which servers answer clients without the leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Leases {
+    /// A server that has lost contact serves every session for this long, even if a third of its timeout is less.
+    pub(crate) shortest: Millis,
+    /// Set if no other server can hold a lease of an earlier term.
+    pub(crate) is_standalone: bool,
+}
+
+impl Leases {
+    /// Returns the longest time for which a server serves a session after its last contact.
+    fn longest(self, timeout_ms: u32) -> Millis {
+        (Millis::from(timeout_ms) / 3).max(self.shortest)
     }
 }
 
@@ -194,15 +179,12 @@ pub(crate) struct Expiry {
     confirmed: MonoTime,
     /// Earliest deadline that waits for a later round of confirmation.
     unconfirmed: Option<MonoTime>,
-    /// Minimum lease. A server that has lost contact serves every session for this long, even if a third of its timeout
-    /// is less.
-    pub(crate) shortest_lease: Millis,
-    pub(crate) earlier_leases: EarlierLeases,
+    leases: Leases,
 }
 
 impl Expiry {
     /// Creates the tracker of a new leader.
-    pub(crate) fn new(server: Slot, settings: &ExpirySettings, now: MonoTime) -> Self {
+    pub(crate) fn new(server: Slot, settings: &ExpirySettings, leases: Leases, now: MonoTime) -> Self {
         Expiry {
             server,
             sessions: HashMap::default(),
@@ -220,8 +202,7 @@ impl Expiry {
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
-            shortest_lease: Millis::ZERO,
-            earlier_leases: EarlierLeases::default(),
+            leases,
         }
     }
 
@@ -235,37 +216,9 @@ impl Expiry {
         now: MonoTime,
     ) {
         if !self.sessions.contains_key(&session) {
-            self.track(session, (generation, timeout_ms, server), Heard::Earlier, now);
-        }
-    }
-
-    /// Records the measurements of `node`, which is `server`.
-    pub(crate) fn record_silences(&mut self, node: NodeId, server: Slot, silences: &Silences, now: MonoTime) {
-        self.earlier_leases.record(node, silences, now);
-        for &SilentSession { session, generation, silent, had_outage } in &silences.sessions {
-            if let Some(liveness) = self.sessions.get_mut(&session)
-                && (liveness.heard, liveness.generation, liveness.server)
-                    == (Heard::Earlier, generation, server)
-                && now.saturating_sub(silent) < liveness.last_heard
-            {
-                liveness.last_heard = now.saturating_sub(silent);
-                liveness.heard = Heard::Measured { had_outage };
-                liveness.check_soon(session, &mut self.deadlines, now);
-            }
-        }
-    }
-
-    /// Records that a session has no connection.
-    pub(crate) fn record_detached(&mut self, detached: DetachedSession, now: MonoTime) {
-        let new = Detached { since: now.saturating_sub(detached.silent), stalled: self.stalled };
-        if let Some(liveness) = self.sessions.get_mut(&detached.session)
-            && liveness.generation == detached.generation
-            && liveness.detached.is_none_or(|known| new.since < known.since + (new.stalled - known.stalled))
-        {
-            liveness.detached = Some(new);
-            if liveness.heard != Heard::InThisTerm {
-                liveness.check_soon(detached.session, &mut self.deadlines, now);
-            }
+            let lease =
+                if self.leases.is_standalone { Millis::ZERO } else { self.leases.longest(timeout_ms) };
+            self.track(session, (generation, timeout_ms, server), now + lease, now);
         }
     }
 
@@ -278,19 +231,24 @@ impl Expiry {
         server: Slot,
         now: MonoTime,
     ) {
-        self.track(session, (generation, timeout_ms, server), Heard::InThisTerm, now);
+        // The attach may be one that the client has abandoned. Its previous server answers it until that learns of the move.
+        let lease_end = now + self.leases.longest(timeout_ms);
+        let unreported_until = match self.sessions.get(&session) {
+            None if generation == Generation(1) => now,
+            Some(before) if before.server == server => before.unreported_until.min(lease_end),
+            _ => lease_end,
+        };
+        self.track(session, (generation, timeout_ms, server), unreported_until, now);
     }
 
     fn track(
         &mut self,
         session: SessionId,
         (generation, timeout_ms, server): (Generation, u32, Slot),
-        heard: Heard,
+        unreported_until: MonoTime,
         now: MonoTime,
     ) {
-        let late = time_to_be_late(timeout_ms);
-        // An inherited session may have been silent for long.
-        let queued = now + if heard == Heard::Earlier { late.min(INTERRUPTED_MS) } else { late };
+        let queued = now + time_to_be_late(timeout_ms);
         let stalled_when_heard = self.stalled;
         self.deadlines.insert(queued, session);
         let before = self.sessions.insert(
@@ -299,9 +257,9 @@ impl Expiry {
                 timeout_ms,
                 generation,
                 last_heard: now,
-                heard,
+                unreported_until,
                 stalled_when_heard,
-                detached: None,
+                is_detached: false,
                 server,
                 queued,
                 ending: false,
@@ -321,7 +279,6 @@ impl Expiry {
             && liveness.last_heard < at
         {
             liveness.last_heard = at;
-            liveness.heard = Heard::InThisTerm;
             // Reports from before or during a stall often arrive after it.
             let since: Millis = self.stalls.after(at).map(|stall| stall.after(at)).sum();
             liveness.stalled_when_heard = self.stalled - since;
@@ -336,13 +293,21 @@ impl Expiry {
         }
     }
 
-    /// Records the number of a report, before [`reported`](Self::reported). Each process counts from a random number, so a
-    /// jump shows a restart.
+    /// Records the number of a report, before anything else in it. Each process counts from a random number, so a jump shows a
+    /// restart.
     pub(crate) fn numbered(&mut self, server: Slot, number: u64, now: MonoTime) {
         let reports = self.reports.entry(server).or_insert(Reports::new(now));
         let last = reports.number.replace(number);
-        if last.is_some_and(|last| !(1..=u32::MAX.into()).contains(&number.wrapping_sub(last))) {
-            reports.restart = Some((reports.last, now));
+        if last.is_none_or(|last| i32::try_from(number.wrapping_sub(last).cast_signed()).is_ok()) {
+            return;
+        }
+        reports.restarted = now;
+        self.clocks.remove(&server);
+        // The activity after the last report was lost with the process.
+        for liveness in self.sessions.values_mut().filter(|it| it.server == server && !it.is_detached) {
+            let lease_end = reports.last + self.leases.longest(liveness.timeout_ms);
+            liveness.unreported_until = liveness.unreported_until.max(now.min(lease_end));
+            liveness.is_detached = true;
         }
     }
 
@@ -459,16 +424,8 @@ impl Expiry {
                 continue;
             }
             let Some(liveness) = self.sessions.get_mut(&session) else { continue };
-            if liveness.heard != Heard::InThisTerm {
-                // The client's last activity is unknown, but not later than the end of its connection or lease.
-                let lease = lease_of(liveness.timeout_ms, self.shortest_lease);
-                let renewed = self.earlier_leases.last_renewal(liveness.server);
-                let lease_end =
-                    renewed.filter(|_| !self.reports.contains_key(&liveness.server)).map(|at| at + lease);
-                let ends = [lease_end, liveness.detached.map(|detached| detached.since)];
-                liveness.last_heard = ends.into_iter().flatten().fold(liveness.last_heard, MonoTime::min);
-            }
-            let timeout_at = liveness.last_heard + Millis::from(liveness.timeout_ms);
+            let timeout_at =
+                liveness.last_heard.max(liveness.unreported_until) + Millis::from(liveness.timeout_ms);
             assert!(timeout_at <= now, "invariant 8: a session never expires early");
             assert!(
                 liveness.queued <= self.confirmed,
@@ -606,38 +563,29 @@ impl Expiry {
     }
 
     fn deadline(&self, session: SessionId, liveness: &Liveness, now: MonoTime) -> Deadline {
-        let Deadline { mut at, known_through } = self.deadline_if_connected(liveness, now);
-        if let Some(Detached { since, stalled }) = liveness.detached {
-            let mut silent_from = since + (self.stalled - stalled);
-            if liveness.heard == Heard::InThisTerm {
-                // Activity may be dated late, or come from an earlier connection on another server.
-                silent_from =
-                    silent_from.max(liveness.last_heard + (self.stalled - liveness.stalled_when_heard));
-            }
-            let timeout = Millis::from(liveness.timeout_ms);
-            at = at.min(silent_from + timeout + timeout / 3);
+        let deadline = self.deadline_without_jitter(liveness, now);
+        Deadline {
+            at: deadline.at + jitter_ms(session, liveness.timeout_ms, self.jitter_percent),
+            ..deadline
         }
-        Deadline { at: at + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), known_through }
     }
 
-    /// Returns the deadline, without jitter, on the assumption that the session's server may still serve it.
-    fn deadline_if_connected(&self, liveness: &Liveness, now: MonoTime) -> Deadline {
-        let Liveness { last_heard, heard, server, timeout_ms, .. } = *liveness;
+    fn deadline_without_jitter(&self, liveness: &Liveness, now: MonoTime) -> Deadline {
+        let Liveness { last_heard, unreported_until, server, timeout_ms, .. } = *liveness;
         let timeout = Millis::from(timeout_ms);
-        let (third, lease) = (timeout / 3, lease_of(timeout_ms, self.shortest_lease));
+        let (third, lease) = (timeout / 3, self.leases.longest(timeout_ms));
         let stalled = self.stalled - liveness.stalled_when_heard;
-        let clock_error = self.clocks.get(&server).map_or(Millis::ZERO, |clock| clock.error_of(last_heard));
         let Some(reports) = self.reports.get(&server) else {
-            let renewed = self.earlier_leases.last_renewal(server).filter(|_| heard == Heard::Earlier);
-            let contact = renewed.map_or(last_heard, |renewed| renewed.min(last_heard));
-            return Deadline { at: contact + lease + timeout + stalled, known_through: None };
+            return Deadline {
+                at: unreported_until.max(last_heard + lease) + timeout + stalled,
+                known_through: None,
+            };
         };
+        let clock_error =
+            self.clocks.get(&server).map_or(Millis::ZERO, |clock| clock.error_of(last_heard, lease));
         let silent_until = last_heard + timeout + stalled + clock_error;
         let is_reporting = now.since(reports.last) <= INTERRUPTED_MS;
-        let to_reconnect = if !is_reporting
-            || reports.was_interrupted(last_heard)
-            || heard == (Heard::Measured { had_outage: true })
-        {
+        let to_reconnect = if !is_reporting || reports.was_interrupted(last_heard) {
             third
         } else {
             let ended_connections =
@@ -646,16 +594,10 @@ impl Expiry {
             resumed.map_or(Millis::ZERO, |stall| (stall.ended + timeout).since(silent_until).min(third))
         };
         // Before the first report, an earlier process of that server may have served the client.
-        let unreported = match heard {
-            Heard::InThisTerm | Heard::Earlier => reports.first.since(last_heard).min(lease),
-            Heard::Measured { .. } => Millis::ZERO,
-        };
+        let unreported = reports.first.since(last_heard).min(lease);
         let mut at = silent_until + to_reconnect.max(unreported);
-        if let Some((last, first)) = reports.restart.filter(|&(_, first)| last_heard < first) {
-            // The activity after that report was lost with the process.
-            at = at.max(first.min(last + lease) + timeout + stalled);
-        }
-        if !is_reporting {
+        at = at.max(unreported_until + timeout + stalled);
+        if !is_reporting && !liveness.is_detached {
             // That server may have served the client until its lease ran out. The client may be missing from the last
             // report only because it was idle just before (see the `lease` model).
             at = at.max(reports.last + lease + timeout);
@@ -679,11 +621,6 @@ impl Expiry {
         deadlines.sort_unstable();
         deadlines
     }
-}
-
-/// Returns the longest time for which a server serves a session after its last contact.
-fn lease_of(timeout_ms: u32, shortest: Millis) -> Millis {
-    (Millis::from(timeout_ms) / 3).max(shortest)
 }
 
 /// Silence in milliseconds after which a session counts as late: two thirds of its timeout.

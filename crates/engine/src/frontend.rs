@@ -233,7 +233,6 @@ pub struct Frontend {
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
     lease_checks: session::leases::LeaseChecks,
-    ping_checks: dispatch::unsolicited_pings::PingChecks,
 
     long_replies: read::long_reply::LongReplies,
 
@@ -286,7 +285,6 @@ impl Frontend {
             disconnects: Vec::new(),
             installs: 0,
             lease_checks: session::leases::LeaseChecks::default(),
-            ping_checks: dispatch::unsolicited_pings::PingChecks::default(),
             long_replies: read::long_reply::LongReplies::default(),
             published: Zxid::ZERO,
             keeper: KeeperSupport::default(),
@@ -331,7 +329,6 @@ impl Frontend {
     /// Enforces timeouts and advances incremental work, such as long replies.
     pub fn tick(&mut self, now: MonoTime) {
         self.enforce_lease(now);
-        self.send_unsolicited_pings(now);
         self.expire_read_only(now);
         self.serve_turns(now);
         self.wake_due(now);
@@ -370,16 +367,20 @@ impl Frontend {
         {
             return None;
         }
-        let (touches, detached) = if report {
+        let touches = if report {
             self.assess_connections(now);
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
-            let paused = (self.flow.paused(), &*self.settings.recorder);
-            let touches = self.heartbeats.take_report(&mut self.connections, paused, heard_through, now);
+            let (waiting, recorder) = (self.waiting_connections(), &*self.settings.recorder);
+            let touches =
+                self.heartbeats.take_report(&mut self.connections, (&waiting, recorder), heard_through, now);
+            for id in waiting {
+                self.renew_session(id, now);
+            }
             self.poll_for_pings(now);
-            (touches, self.heartbeats.take_detached())
+            touches
         } else {
             Default::default()
         };
@@ -389,11 +390,21 @@ impl Frontend {
             commands: std::mem::take(&mut self.commands),
             handshakes: std::mem::take(&mut self.handshakes),
             touches,
-            detached,
             heard_through: self.heartbeats.reported_through(),
             barrier: self.request_barrier(),
             installs: self.installs,
         })
+    }
+
+    /// Returns the connections that are not read, or that wait for a long command. Some libraries send no ping while they wait.
+    fn waiting_connections(&self) -> Vec<ConnId> {
+        let mut waiting = self.flow.paused().to_vec();
+        if self.inbox.has_suspended_command() {
+            let others =
+                self.connections.iter().filter(|it| it.flow.paused().is_none() && it.awaits_replies());
+            waiting.extend(others.map(|connection| connection.token.id));
+        }
+        waiting
     }
 
     /// Asserts the invariants of all parts, once per event loop iteration. A large frontend skips iterations in proportion
@@ -512,9 +523,6 @@ impl Frontend {
         self.report_refused(id, now);
         self.shares.connection_removed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
-        if connection.end.is_none() {
-            self.heartbeats.connection_ended(&connection);
-        }
         let end = connection.end.take().unwrap_or(end);
         self.heartbeats.connection_removed(&connection);
         if connection.has_replicated_session() {
@@ -672,7 +680,6 @@ impl Frontend {
         let connection = &mut self.connections[id];
         if connection.end.is_none() {
             connection.report_closing(end, self.published);
-            self.heartbeats.connection_ended(connection);
             connection.end = Some(end);
             connection.decoder.take_buffer();
             connection.send_rejection(end);

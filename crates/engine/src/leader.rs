@@ -4,14 +4,13 @@ use ostler_fairness::{Run, SessionWork, Tickets};
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
-use ostler_types::{NodeId, SessionId, Slot};
+use ostler_types::{SessionId, Slot};
 
 use crate::batch::BatchBuilder;
 use crate::cleaner::{Cleaner, CleanerSettings};
 use crate::command::{CommandBuffer, session_taken_by, split_commands};
 use crate::evidence::Findings;
-use crate::expiry::{Expiry, ExpirySettings};
-use crate::silence::{DetachedSession, Silences};
+use crate::expiry::{Expiry, ExpirySettings, Leases};
 
 /// State of the leader's tasks in one term. Created when the first entry of the term is applied, so that all earlier
 /// entries are applied too. Unproposed commands are dropped at the end of the term, and the next leader generates its
@@ -40,10 +39,11 @@ impl Leader {
         settings: &Settings,
         cleaner: CleanerSettings,
         expiry: &ExpirySettings,
+        leases: Leases,
         state: &State,
         now: MonoTime,
     ) -> Leader {
-        let expiry = Expiry::new(server, expiry, now);
+        let expiry = Expiry::new(server, expiry, leases, now);
         let next_session = state.sessions().next().map(|(session, _)| session);
         let mut own = CommandBuffer::default();
         if state.settings() != settings {
@@ -63,35 +63,6 @@ impl Leader {
             self.expiry.inherit(session, row.generation, row.timeout_ms, row.server, now);
         }
         self.next_session = rows.next().map(|(session, _)| session);
-    }
-
-    /// Loads a session ahead of its turn.
-    fn load_session(&mut self, state: &State, session: SessionId, now: MonoTime) {
-        if self.next_session.is_some()
-            && let Some(row) = state.session(session)
-        {
-            self.expiry.inherit(session, row.generation, row.timeout_ms, row.server, now);
-        }
-    }
-
-    /// Records the measurements of `node`, which is `server`.
-    pub(crate) fn record_silences(
-        &mut self,
-        state: &State,
-        node: NodeId,
-        server: Slot,
-        silences: &Silences,
-        now: MonoTime,
-    ) {
-        silences.sessions.iter().for_each(|silent| self.load_session(state, silent.session, now));
-        self.expiry.record_silences(node, server, silences, now);
-    }
-
-    pub(crate) fn record_detached(&mut self, state: &State, sessions: &[DetachedSession], now: MonoTime) {
-        for &detached in sessions {
-            self.load_session(state, detached.session, now);
-            self.expiry.record_detached(detached, now);
-        }
     }
 
     /// Runs the tasks that are due. `time` is the timestamp of the next entry. Expiries are decided only when they can
@@ -161,7 +132,6 @@ mod tests {
     use ostler_types::time::Millis;
 
     use super::*;
-    use crate::SilentSession;
     use ostler_tree::Outcome;
     use ostler_types::{Generation, LogIndex, Term};
 
@@ -169,8 +139,15 @@ mod tests {
     fn a_session_heard_while_the_disk_is_busy_survives() {
         let state = parking_lot::RwLock::new(State::with_index_seed(7));
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader =
-            Leader::new(Slot(1), &Settings::default(), cleaner, &expiry, &state.read(), MonoTime::ZERO);
+        let mut leader = Leader::new(
+            Slot(1),
+            &Settings::default(),
+            cleaner,
+            &expiry,
+            Leases::default(),
+            &state.read(),
+            MonoTime::ZERO,
+        );
         leader.own.take_bytes();
         leader.expiry.add(SessionId(5), Generation(1), 1_000, Slot(1), MonoTime::ZERO);
         let turn = |leader: &mut Leader, now, may_propose| {
@@ -204,28 +181,19 @@ mod tests {
         let first = state.sessions().next().unwrap().0;
         let last = state.sessions().last().unwrap().0;
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, MonoTime::ZERO);
+        let mut leader = Leader::new(
+            Slot(1),
+            state.settings(),
+            cleaner,
+            &expiry,
+            Leases::default(),
+            &state,
+            MonoTime::ZERO,
+        );
         let state = parking_lot::RwLock::new(state);
         let time = Moment { time_ms: 0, witnessed_ms: 0 };
         assert_eq!(leader.expiry.silent_ms(last, MonoTime::ZERO), None);
         assert_eq!(leader.next_deadline(), Some(MonoTime::ZERO));
-        let silent = SilentSession {
-            session: last,
-            generation: Generation(1),
-            silent: Millis(500),
-            had_outage: false,
-        };
-        let mut told = Leader::new(
-            Slot(1),
-            &Settings::default(),
-            CleanerSettings::default(),
-            &expiry,
-            &state.read(),
-            MonoTime(900),
-        );
-        let silences = Silences { sessions: vec![silent], ..Silences::default() };
-        told.record_silences(&state.read(), NodeId(1), Slot(1), &silences, MonoTime(900));
-        assert_eq!(told.expiry.silent_ms(last, MonoTime(900)), Some(Millis(500)), "loaded ahead of its turn");
         for now in [10, 20] {
             leader.tick(&state, None, true, MonoTime(now), time);
         }

@@ -40,7 +40,6 @@ mod replica;
 mod reply;
 mod sender_clock;
 mod service;
-mod silence;
 mod stalls;
 mod turnstile;
 
@@ -85,7 +84,6 @@ pub use service::{
     Degradation, Echo, HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport,
     ServiceTimes, ServiceView,
 };
-pub use silence::{DetachedSession, Silences, SilentSession};
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -10,7 +10,6 @@ use ostler_types::{LogIndex, ServerId, SessionId, Term};
 use crate::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
 use crate::service::ServiceFrame;
-use crate::silence::{DetachedSession, Silences, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 9;
@@ -24,8 +23,8 @@ pub(crate) const PRECISE_AGES_VERSION: u16 = 9;
 pub const FRAGMENTS_VERSION: u16 = 8;
 /// First version in which followers send receipts for entries that are not durable yet.
 pub(crate) const RECEIPTS_VERSION: u16 = 8;
-/// First version with [`Silences`] and [`DetachedSession`], and with reports that are acknowledged without a confirmation round.
-pub(crate) const SILENCES_VERSION: u16 = 8;
+/// First version with reports that are acknowledged without a confirmation round.
+pub(crate) const DIRECT_ACK_VERSION: u16 = 8;
 /// First version in which evidence has a verdict about a proxy.
 pub(crate) const VERDICTS_VERSION: u16 = 8;
 /// First version with service reports.
@@ -174,14 +173,8 @@ pub enum PeerFrame {
     Waits(Vec<(SessionId, Millis)>),
     /// The paths with many persistent watchers on the sender. Since version 7.
     Watched(Vec<WatchedPath>),
-    /// The sender's measurements from before an election or an outage. Since version 8.
-    Silences(Silences),
-    /// Sessions without a connection. Since version 8.
-    Detached {
-        /// The sender's applied index. The sessions had not ended by then.
-        applied: LogIndex,
-        sessions: Vec<DetachedSession>,
-    },
+    /// A measurement of silence, with which leaders of 0.4.0 and 0.5.0 shorten timeouts. It is ignored, and never sent.
+    Obsolete,
     /// The sender was restarted with these edited `server.N` lines. Since version 8.
     EditedLines(ServerLines),
     /// The sender has never been a member, and asks to serve as a learner until it is added. Since version 8.
@@ -229,9 +222,7 @@ pub enum FrameError {
 pub fn is_bulk(frame: &[u8]) -> bool {
     match frame {
         [_, kind::CONSENSUS, message @ ..] => PeerMessage::is_bulk(message),
-        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::DETACHED | kind::EDITED_LINES, ..] => {
-            true
-        }
+        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::EDITED_LINES, ..] => true,
         _ => false,
     }
 }
@@ -323,15 +314,7 @@ impl PeerFrame {
                 out.put_u8(kind::WATCHED);
                 paths.iter().for_each(|path| path.put(&mut out));
             }
-            PeerFrame::Silences(silences) => {
-                out.put_u8(kind::SILENCES);
-                silences.put(&mut out);
-            }
-            PeerFrame::Detached { applied, sessions } => {
-                out.put_u8(kind::DETACHED);
-                out.put_u64(applied.0);
-                sessions.iter().for_each(|session| session.put(&mut out));
-            }
+            PeerFrame::Obsolete => out.put_u8(kind::SILENCES),
             PeerFrame::EditedLines(lines) => {
                 let mut body = vec![kind::EDITED_LINES];
                 put_lines(&mut body, lines);
@@ -438,11 +421,7 @@ impl PeerFrame {
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
             }
-            kind::SILENCES => PeerFrame::Silences(Silences::read(&mut bytes).map_err(cut)?),
-            kind::DETACHED => PeerFrame::Detached {
-                applied: LogIndex(bytes.try_get_u64().map_err(cut)?),
-                sessions: read_all(&mut bytes, DetachedSession::read)?,
-            },
+            kind::SILENCES | kind::DETACHED => return Ok(PeerFrame::Obsolete),
             kind::EDITED_LINES => {
                 let mut fields = Fields(&bytes);
                 let lines = fields.lines().ok().filter(|_| fields.0.is_empty());
@@ -470,6 +449,10 @@ impl PeerFrame {
         }
         Ok(frame)
     }
+}
+
+pub(crate) fn put_ms(out: &mut BytesMut, time: Millis) {
+    out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }
 
 /// Reads records up to the end of a frame.
@@ -538,25 +521,6 @@ mod tests {
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
             PeerFrame::Waits(vec![(SessionId(-2), Millis(6))]),
             PeerFrame::Watched(vec![WatchedPath::new("/a", 20, 30)]),
-            PeerFrame::Silences(Silences {
-                term: Term(3),
-                any_lease: Millis(9),
-                leases: vec![(Slot(2), Millis(4))],
-                sessions: vec![crate::SilentSession {
-                    session: SessionId(-2),
-                    generation: Generation(5),
-                    silent: Millis(6),
-                    had_outage: true,
-                }],
-            }),
-            PeerFrame::Detached {
-                applied: LogIndex(9),
-                sessions: vec![DetachedSession {
-                    session: SessionId(-2),
-                    generation: Generation(5),
-                    silent: Millis(6),
-                }],
-            },
         ]
     }
 
@@ -564,6 +528,14 @@ mod tests {
     fn frames_round_trip() {
         for frame in frames() {
             assert_eq!(PeerFrame::decode(frame.encode()).unwrap(), frame);
+        }
+    }
+
+    #[test]
+    fn the_measurements_of_earlier_releases_are_accepted() {
+        for kind in [kind::SILENCES, kind::DETACHED] {
+            let frame = [&[1, kind][..], &[0; 28]].concat();
+            assert_eq!(PeerFrame::decode(frame.into()).unwrap(), PeerFrame::Obsolete);
         }
     }
 
@@ -582,8 +554,6 @@ mod tests {
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
                                 | PeerFrame::Service(_)
-                                | PeerFrame::Silences(_)
-                                | PeerFrame::Detached { .. }
                                 | PeerFrame::Watched(_)
                                 | PeerFrame::Waits(_))
                         )

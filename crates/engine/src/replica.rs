@@ -36,7 +36,6 @@ use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::pending::{Pending, Waiter};
 use crate::reply;
-use crate::silence::SilenceTracker;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
 use audited::Audited;
@@ -96,9 +95,6 @@ pub struct FrontendRequests {
     pub handshakes: Vec<Handshake>,
     /// Active sessions, each with the time of its last activity.
     pub touches: Vec<(SessionId, MonoTime)>,
-    /// Sessions whose connection has ended, each with the generation of that connection. All their activity is in this
-    /// message or an earlier one.
-    pub detached: Vec<(SessionId, Generation)>,
     /// All client activity up to this time is in this message or an earlier one. [`MonoTime::MAX`] if the frontend has no
     /// connection: that holds until its next message.
     pub heard_through: MonoTime,
@@ -244,13 +240,10 @@ pub struct Replica {
     pending: Pending,
     /// Sessions whose connection is on this server: their generations, and the frontends that have them.
     attached: HashMap<SessionId, (Generation, FrontendId), FixedState>,
-    pub(crate) silence: SilenceTracker,
     /// See [`Replayed::removed`].
     pub(crate) removed_in_replay: Vec<NodeId>,
     /// Sessions that were resumed on other servers while this server led.
     pub(crate) remote_resumes: u64,
-    /// The first session that [`detach_inherited`](Self::detach_inherited) has not examined.
-    next_inherited: Option<SessionId>,
     /// Pending writes that were submitted ahead of earlier reads of their sessions.
     pin_before: HashSet<WriteId, FixedState>,
     free_versions_at: MonoTime,
@@ -313,10 +306,8 @@ impl Replica {
             first_boot: 1,
             pending: Pending::default(),
             attached: HashMap::default(),
-            silence: SilenceTracker::default(),
             removed_in_replay: Vec::new(),
             remote_resumes: 0,
-            next_inherited: None,
             pin_before: HashSet::default(),
             free_versions_at: MonoTime::ZERO,
             has_versions_backlog: false,
@@ -381,35 +372,11 @@ impl Replica {
         }
         let state = self.state.read();
         self.settings.recorder.caught_up(&state);
-        self.next_inherited = state.sessions().next().map(|(session, _)| session);
         let boot = state.lane(self.slot).map_or(self.first_boot, |(boot, _)| boot + 1);
         drop(state);
         self.lane = Lane::Registering;
         let (server, nonce) = (self.slot, self.settings.nonce);
         self.push_pending(&Command::RegisterBoot { server, boot, nonce });
-    }
-
-    /// Records that the connections of these sessions have ended.
-    pub(crate) fn detach(&mut self, sessions: Vec<(SessionId, Generation)>) {
-        for (session, generation) in sessions {
-            if self.attached.get(&session).is_some_and(|&(current, _)| current == generation) {
-                self.silence.detach(session, generation);
-            }
-        }
-    }
-
-    /// Examines the next `count` sessions for those of this server that lost their connection before it registered: with
-    /// the previous process, or when a snapshot was installed.
-    pub(crate) fn detach_inherited(&mut self, count: usize) {
-        let Some(next) = self.next_inherited else { return };
-        let state = self.state.read();
-        let mut rows = state.sessions_from(next);
-        for (session, row) in rows.by_ref().take(count) {
-            if row.server == self.slot && !self.attached.contains_key(&session) {
-                self.silence.detach(session, row.generation);
-            }
-        }
-        self.next_inherited = rows.next().map(|(session, _)| session);
     }
 
     fn push_pending(&mut self, command: &Command<'_>) {
@@ -948,7 +915,6 @@ impl Replica {
             self.published[frontend.0 as usize].push(Published::SessionMoved { session, generation });
         }
         let server = state.session(session).map_or(self.slot, |row| row.server);
-        self.silence.attached(session, generation, server == self.slot, now);
         if let Some(leader) = leader {
             leader.expiry.add(session, generation, timeout_ms, server, now);
         }
@@ -997,7 +963,6 @@ impl Replica {
             let ended = Published::SessionEnded { session, cause, zxid, closed_by };
             self.published[frontend.0 as usize].push(ended);
         }
-        self.silence.remove(session);
         let stalled_ms = leader.and_then(|leader| {
             let stalled = leader.expiry.stalled_ms_of(session);
             leader.expiry.remove(session);
@@ -1110,7 +1075,6 @@ impl Replica {
     /// Replaces the state by that of a snapshot. Returns the old one, which may take long to drop.
     pub(crate) fn install(&mut self, state: State, woken: &mut Vec<FrontendId>) -> State {
         self.checkpoints.clear();
-        self.silence.install(&state);
         self.auth_cache = AuthCache::default();
         let was_suspended = self.suspended.take().is_some();
         self.share_suspension();

@@ -22,22 +22,14 @@ pub(crate) struct SenderClock {
     at: MonoTime,
     /// Local time since which this estimate has been in use.
     since: MonoTime,
-    /// The delay of the last report relative to the fastest one.
-    late: Millis,
-    /// The most by which a discarded estimate may have dated reports too early.
-    error: Millis,
+    /// The smallest offset of the discarded estimates.
+    earlier_ahead_us: i64,
 }
 
 impl SenderClock {
     /// Starts an estimate from a report that was sent at the sender's time `clock` and arrives now.
     pub(crate) fn new(clock: MonoTime, now: MonoTime) -> SenderClock {
-        SenderClock {
-            ahead_us: difference_us(now, clock),
-            at: now,
-            since: now,
-            late: Millis::ZERO,
-            error: Millis::ZERO,
-        }
+        SenderClock { ahead_us: difference_us(now, clock), at: now, since: now, earlier_ahead_us: i64::MAX }
     }
 
     /// Returns the local send time of a report that arrives now. The result is never later than `now`.
@@ -46,19 +38,24 @@ impl SenderClock {
         let elapsed = i64::try_from(now.since(self.at).get()).unwrap_or(i64::MAX);
         let drifted = self.ahead_us.saturating_add(elapsed.saturating_mul(DRIFT_US_PER_S) / 1_000);
         if seen.saturating_sub(drifted) > CLOCK_JUMP_US {
-            *self = SenderClock { error: self.error.max(self.late), ..SenderClock::new(clock, now) };
+            let earlier_ahead_us = self.earlier_ahead_us.min(drifted);
+            *self = SenderClock { earlier_ahead_us, ..SenderClock::new(clock, now) };
         } else {
             (self.ahead_us, self.at) = (seen.min(drifted), now);
         }
         // Subtract the delay of this report relative to the fastest one.
         let late_ms = seen.saturating_sub(self.ahead_us) / 1_000;
-        self.late = Millis(late_ms.unsigned_abs());
-        now.saturating_sub(self.late)
+        now.saturating_sub(Millis(late_ms.unsigned_abs()))
     }
 
-    /// Returns the most by which the converted time `at` is too early, compared with times that are converted now.
-    pub(crate) fn error_of(&self, at: MonoTime) -> Millis {
-        if at <= self.since { self.error } else { Millis::ZERO }
+    /// Returns the most by which the converted time `at` is too early, compared with times that are converted now. An apparent jump
+    /// may be only a late report, with more behind it. Those cover at most one more `lease`.
+    pub(crate) fn error_of(&self, at: MonoTime, lease: Millis) -> Millis {
+        if at > self.since {
+            return Millis::ZERO;
+        }
+        let jump_ms = self.ahead_us.saturating_sub(self.earlier_ahead_us).max(0) / 1_000;
+        Millis(jump_ms.unsigned_abs()).min(self.since.since(at) + lease)
     }
 }
 
@@ -104,6 +101,15 @@ mod tests {
         assert_eq!(clock.sent_at(MonoTime(20_000), MonoTime(60_000)), MonoTime(60_000));
         assert_eq!(clock.sent_at(MonoTime(20_100), MonoTime(60_200)), MonoTime(60_101));
         assert_eq!(clock.since, MonoTime(60_000));
+    }
+
+    #[test]
+    fn a_very_late_report_is_an_error_of_earlier_times_until_a_timely_one_follows() {
+        let mut clock = SenderClock::new(MonoTime(1_000), MonoTime(1_000));
+        assert_eq!(clock.sent_at(MonoTime(1_100), MonoTime(6_000)), MonoTime(6_000));
+        assert_eq!(clock.error_of(MonoTime(500), Millis(2_000)), Millis(4_899));
+        clock.sent_at(MonoTime(6_100), MonoTime(6_100));
+        assert_eq!(clock.error_of(MonoTime(500), Millis(2_000)), Millis::ZERO);
     }
 
     #[test]

@@ -134,7 +134,7 @@ pub(super) fn end_name(end: u8) -> Option<&'static str> {
 }
 
 /// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.
-pub const ENDS: [&str; 25] = [
+pub const ENDS: [&str; 26] = [
     "peer_closed",
     "socket_error",
     "no_session",
@@ -160,6 +160,7 @@ pub const ENDS: [&str; 25] = [
     "read_too_large",
     "rebalanced",
     "status_answered",
+    "timed_out",
 ];
 
 /// Value of [`Connection::end`] if the server exited without closing the connection, as in a power failure.
@@ -192,6 +193,7 @@ pub fn end_index(end: ConnectionEnd) -> usize {
         ConnectionEnd::ReadTooLarge => 22,
         ConnectionEnd::Rebalanced => 23,
         ConnectionEnd::StatusAnswered => 24,
+        ConnectionEnd::TimedOut => 25,
     }
 }
 

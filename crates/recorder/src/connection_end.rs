@@ -47,4 +47,6 @@ pub enum ConnectionEnd {
     Rebalanced,
     /// A proxy has stopped polling the server's status. The connection never requested a session.
     StatusAnswered,
+    /// A request arrived a whole session timeout after the previous one. The client can find out by a reconnect whether it was too late.
+    TimedOut,
 }

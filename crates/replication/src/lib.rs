@@ -650,13 +650,11 @@ impl Replicator {
     }
 
     /// Requests confirmation of leadership from a quorum (Raft's ReadIndex). `number` must be unique, and is returned
-    /// in [`Output::confirmed`]. The request may be lost; retry with a new number. The other nodes see `subject`
-    /// in [`PeerMessage::confirmation_subject`].
-    pub fn confirm_leadership(&mut self, number: u64, subject: &[u8]) {
+    /// in [`Output::confirmed`]. The request may be lost; retry with a new number.
+    pub fn confirm_leadership(&mut self, number: u64) {
         if self.has_committed_in_term() {
             let mut context = self.settings.node_id.0.to_be_bytes().to_vec();
             context.extend_from_slice(&number.to_be_bytes());
-            context.extend_from_slice(subject);
             self.node.read_index(context);
         }
     }

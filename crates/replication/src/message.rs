@@ -71,13 +71,6 @@ impl PeerMessage {
         number.first_chunk().copied().map(u64::from_be_bytes)
     }
 
-    /// Returns the subject of the sender's [request for confirmation](crate::Replicator::confirm_leadership), if this
-    /// message is one.
-    pub fn confirmation_subject(&self) -> Option<&[u8]> {
-        // The context starts with the node id and the number.
-        self.0.context.get(16..).filter(|_| self.0.get_msg_type() == MessageType::MsgHeartbeat)
-    }
-
     /// Whether this is a receipt for entries that are not durable yet. Leaders before 0.4.0 must not receive it.
     pub fn is_receipt(&self) -> bool {
         crate::flow::is_receipt(&self.0)

@@ -618,9 +618,9 @@ fn a_change_of_the_membership_leaves_the_leader_in_place_and_is_known_everywhere
 fn leadership_is_confirmed_by_a_majority_and_only_to_the_leader() {
     let mut nodes = led_by_first(2);
     assert!(!nodes[1].has_committed_in_term());
-    nodes[1].confirm_leadership(6, &[]);
+    nodes[1].confirm_leadership(6);
     assert!(nodes[1].poll().is_none());
-    nodes[0].confirm_leadership(7, &[1, 2]);
+    nodes[0].confirm_leadership(7);
     let asking = nodes[0].poll().unwrap();
     assert_eq!(asking.confirmed, []);
     asking.messages.into_iter().for_each(|message| nodes[1].receive(message).unwrap());

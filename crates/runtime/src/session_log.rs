@@ -238,6 +238,9 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::TextAnswered => "four-letter word answered",
         ConnectionEnd::Shutdown => "server is stopping",
         ConnectionEnd::Rebalanced => "closed by an operator to balance the servers",
+        ConnectionEnd::TimedOut => {
+            "no request was read for a whole session timeout; the client must reconnect"
+        }
         ConnectionEnd::StatusAnswered => "a proxy has stopped polling the status",
     };
     match end {

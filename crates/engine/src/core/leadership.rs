@@ -9,7 +9,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 
 use super::Core;
 use crate::command::membership_context;
-use crate::expiry::EarlierLeases;
+use crate::expiry::Leases;
 use crate::leader::{EXPIRIES, Leader};
 use crate::peer::feature_level_of;
 
@@ -83,7 +83,6 @@ impl Core {
         self.start_leader_tasks(now);
         // The new tracker of expiries does not know that these clients are back.
         self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
-        self.replica.silence.detached.repeat_to(self.replicator.node_id());
         self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
         let may_serve = self.complete_expansion(now);
         if self.replicator.is_alone() {
@@ -96,16 +95,16 @@ impl Core {
 
     /// Starts session expiry and the cleaner. Every session gets a full timeout.
     fn start_leader_tasks(&mut self, now: MonoTime) {
-        let mut leader = Leader::new(
+        let is_standalone = self.settings.is_standalone && self.replicator.is_alone();
+        let leader = Leader::new(
             self.replica.slot(),
             &Settings { feature_level: self.feature_level(), ..self.settings.replicated },
             self.settings.cleaner.clone(),
             &self.settings.expiry,
+            Leases { shortest: self.lease.shortest(), is_standalone },
             &self.replica.state().read(),
             now,
         );
-        leader.expiry.shortest_lease = self.lease.shortest();
-        leader.expiry.earlier_leases = EarlierLeases::new(self.replicator.node_id(), &self.membership.voters);
         self.leader = Some(leader);
         self.has_leader_work = true;
     }

@@ -13,7 +13,7 @@
 //! If the leader and the reporting voter are a majority, the report itself is that confirmation, and is acknowledged at
 //! once.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -23,7 +23,7 @@ use ostler_types::{LogIndex, NodeId, SessionId};
 use super::Core;
 use crate::FrontendId;
 use crate::batch::ends_and_attaches;
-use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report, SILENCES_VERSION};
+use crate::peer::{DIRECT_ACK_VERSION, NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = Millis(100);
@@ -98,8 +98,6 @@ pub(super) struct SessionReports {
     /// Confirmation rounds in flight, oldest first.
     rounds: VecDeque<ConfirmationRound>,
     last_round: u64,
-    /// Whether the leader has this server's [`Silences`](crate::Silences).
-    pub(super) has_sent_silences: bool,
 }
 
 impl SessionReports {
@@ -116,7 +114,6 @@ impl SessionReports {
             counted: BTreeMap::new(),
             rounds: VecDeque::new(),
             last_round: 0,
-            has_sent_silences: false,
         }
     }
 
@@ -204,7 +201,6 @@ impl SessionReports {
             merge(&mut self.barriers, round.barriers);
         }
         self.counted.clear();
-        self.has_sent_silences = false;
         self.next_report = MonoTime::ZERO;
     }
 
@@ -350,19 +346,12 @@ impl Core {
                 barriers: std::mem::take(&mut self.contact.barriers),
                 reports: std::mem::take(&mut self.contact.counted),
             });
-            // Confirming this round confirms the earlier ones too.
-            let nodes: BTreeSet<_> =
-                self.contact.rounds.iter().flat_map(|round| round.reports.keys()).collect();
-            let servers =
-                nodes.into_iter().filter_map(|&node| self.slot_of(node)).chain([self.replica.slot()]);
-            let servers: Vec<u8> = servers.map(|server| server.0).collect();
-            self.replica.silence.renewing(&servers, now);
-            self.replicator.confirm_leadership(number, &servers);
+            self.replicator.confirm_leadership(number);
         }
     }
 
     /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
-    pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex, now: MonoTime) {
+    pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex) {
         let Some(ConfirmationRound { started, tick, barriers, reports, .. }) =
             self.contact.take_rounds(number)
         else {
@@ -376,23 +365,15 @@ impl Core {
         for (node, number) in reports {
             self.send(node, &PeerFrame::ReportAck { number, commit }, false);
         }
-        if let Some(silences) = self.record_service(now) {
-            self.handle_silences(self.replicator.node_id(), &silences, now);
-        }
     }
 
     /// Handles the leader's acknowledgement of a report.
-    pub(super) fn handle_report_ack(&mut self, leader: NodeId, number: u64, commit: LogIndex, now: MonoTime) {
+    pub(super) fn handle_report_ack(&mut self, leader: NodeId, number: u64, commit: LogIndex) {
         let Some(sent) = self.contact.acknowledged(number, commit) else { return };
         // A confirmation round adds a round trip from the leader to a majority.
         let round_trips = if self.confirms_directly(leader) { 1 } else { 2 };
         let tick = self.replicator.ticks();
         self.replicator.record_round_trip(tick - (tick - sent) / round_trips);
-        if let Some(silences) = self.record_service(now)
-            && self.peer_version(leader) >= SILENCES_VERSION
-        {
-            self.send(leader, &PeerFrame::Silences(silences), false);
-        }
     }
 
     /// Whether reports between this server and `node` need no confirmation round.
@@ -400,7 +381,7 @@ impl Core {
         let voters = &self.membership.voters;
         voters.len() <= 3
             && [node, self.replicator.node_id()].iter().all(|node| voters.contains(node))
-            && self.peer_version(node) >= SILENCES_VERSION
+            && self.peer_version(node) >= DIRECT_ACK_VERSION
     }
 
     /// Handles a follower's report.
@@ -428,16 +409,15 @@ impl Core {
         }
         // Ignore activity until the first entry of the term is applied. All sessions count as heard then.
         let Some(leader) = &mut self.leader else { return };
+        leader.expiry.numbered(server, report.number, now);
         let sent = match report.clock {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
             None => now,
         };
         leader.expiry.touch_all(report.touches, sent);
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
-        leader.expiry.numbered(server, report.number, now);
         leader.expiry.reported(server, heard_through, now);
         if self.confirms_directly(node) && self.replicator.has_committed_in_term() {
-            self.replica.silence.renewing(&[server.0], now);
             let commit = self.replicator.committed();
             self.send(node, &PeerFrame::ReportAck { number: report.number, commit }, false);
         } else {

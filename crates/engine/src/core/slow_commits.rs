@@ -45,7 +45,10 @@ impl Core {
             self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
         }
         self.commit_timer.must_propose = !self.replicator.is_backlog_full();
-        if let Some(index) = self.replicator.request_receipts().filter(|&index| index > committed) {
+        // Until the term has a committed entry, an expiry in the log of an earlier leader can still take effect.
+        if self.replicator.has_committed_in_term()
+            && let Some(index) = self.replicator.request_receipts().filter(|&index| index > committed)
+        {
             let term = self.replicator.term();
             self.broadcast(RECEIVED_VERSION, &PeerFrame::Received { term, index });
             self.accept_resumes(term, index);

@@ -272,7 +272,7 @@ impl World {
     fn with_rounds() -> World {
         let mut world = World::led_by_first(3);
         let links = world.cores.iter_mut().flat_map(|core| core.links.values_mut());
-        links.for_each(|link| link.version = crate::peer::SILENCES_VERSION - 1);
+        links.for_each(|link| link.version = crate::peer::DIRECT_ACK_VERSION - 1);
         world
     }
 
@@ -303,7 +303,6 @@ impl World {
             commands: Default::default(),
             handshakes: vec![create],
             touches: vec![],
-            detached: vec![],
             heard_through: now,
             barrier: None,
             installs: 0,
@@ -737,16 +736,8 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
         commands.push_command(&Command::Refused { id: WriteId { session, generation, sequence }, error });
         let (frontend, heard_through, now) = (FrontendId(0), world.now, world.now);
         let (handshakes, touches, barrier) = (vec![], vec![], None);
-        let requests = FrontendRequests {
-            frontend,
-            commands,
-            handshakes,
-            touches,
-            detached: vec![],
-            heard_through,
-            barrier,
-            installs,
-        };
+        let requests =
+            FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs };
         world.core(2).receive(requests, now);
         assert_eq!(world.core(2).replica.pending().1, groups);
     }

@@ -13,7 +13,7 @@ fn expiry(server: Slot) -> Expiry {
 
 /// A long-established leader at time 10,000, with a report from `server`.
 fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
-    let mut expiry = Expiry::new(ME, settings, MonoTime::ZERO);
+    let mut expiry = Expiry::new(ME, settings, Leases::default(), MonoTime::ZERO);
     expiry.stalls.expect_at(MonoTime(9_950));
     expiry.reported(server, MonoTime(9_500), MonoTime(9_500));
     expiry.reported(server, MonoTime(9_950), MonoTime(9_950));
@@ -263,7 +263,7 @@ fn a_stall_is_more_than_two_ticks_and_a_long_one_is_reported_once() {
     for (gap, stalled, told) in
         [(100, 0, None), (101, 101, None), (1_000, 1_000, None), (1_001, 1_001, Some(1_001))]
     {
-        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), MonoTime(10_000));
+        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), Leases::default(), MonoTime(10_000));
         expiry.add(S, Generation(1), 1_000, ME, MonoTime(10_000));
         expiry.observe(MonoTime(10_000 + gap));
         assert_eq!((expiry.stalled_ms(), expiry.take_long_stall()), (Millis(stalled), told.map(Millis)));
@@ -334,42 +334,23 @@ fn after_a_long_stall_a_client_has_its_timeout_to_reconnect() {
 }
 
 #[test]
-fn a_new_leader_grants_the_extra_third_only_while_the_server_may_hold_a_lease() {
-    for (first_report, end) in [(10_000, 11_000), (10_200, 11_200), (11_000, 11_350)] {
-        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), MonoTime(10_000));
-        expiry.inherit(S, Generation(1), 1_000, OTHER, MonoTime(10_000));
-        assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(first_report), None), None);
-        assert_eq!(
-            run(&mut expiry, MonoTime(first_report), MonoTime(20_000), Some(OTHER)),
-            Some(MonoTime(end))
-        );
+fn a_new_leader_grants_the_extra_third_unless_it_is_standalone() {
+    for (is_standalone, end) in [(false, 11_350), (true, 11_000)] {
+        let (leases, now) = (Leases { is_standalone, ..Leases::default() }, MonoTime(10_000));
+        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), leases, now);
+        expiry.inherit(S, Generation(1), 1_000, ME, now);
+        assert_eq!(run(&mut expiry, now, MonoTime(20_000), Some(ME)), Some(MonoTime(end)));
     }
 }
 
 #[test]
-fn only_the_current_owner_reports_earlier_silence() {
-    for (server, generation, had_outage, end) in [
-        (OTHER, 2, false, 11_000),
-        (OTHER, 2, true, 12_000),
-        (OTHER, 1, false, 13_000),
-        (ME, 2, false, 13_000),
-    ] {
-        let now = MonoTime(10_000);
-        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), now);
-        expiry.inherit(S, Generation(2), 3_000, OTHER, now);
-        let silent = SilentSession {
-            session: S,
-            generation: Generation(generation),
-            silent: Millis(2_000),
-            had_outage,
-        };
-        expiry.record_silences(
-            NodeId(2),
-            server,
-            &Silences { sessions: vec![silent], ..Silences::default() },
-            now,
-        );
-        assert_eq!(run(&mut expiry, now, MonoTime(20_000), Some(OTHER)), Some(MonoTime(end)));
+fn a_session_that_moves_outlives_the_lease_of_its_previous_server() {
+    for (servers, end) in [(&[ME][..], 11_000), (&[OTHER, ME], 11_350), (&[OTHER, ME, ME], 11_350)] {
+        let mut expiry = expiry(ME);
+        for (generation, &server) in (2..).zip(servers) {
+            expiry.add(S, Generation(generation), 1_000, server, MonoTime(10_000));
+        }
+        assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(20_000), Some(ME)), Some(MonoTime(end)));
     }
 }
 
@@ -554,7 +535,7 @@ fn jitter_spreads_a_mass_expiry_and_no_session_expires_early() {
 
 #[test]
 fn the_loop_runs_often_enough_to_tell_a_stall_only_while_there_are_sessions() {
-    let mut expiry = Expiry::new(Slot(1), &ExpirySettings::default(), MonoTime::ZERO);
+    let mut expiry = Expiry::new(Slot(1), &ExpirySettings::default(), Leases::default(), MonoTime::ZERO);
     expiry.observe(MonoTime(101));
     assert_eq!((expiry.next_observation(), expiry.stalled_ms()), (None, Millis::ZERO));
     expiry.add(SessionId(1), Generation(1), 9_000, Slot(1), MonoTime(101));

@@ -306,8 +306,8 @@ pub(super) struct Connection {
     pub(super) phase: Phase,
     pub(super) session: SessionId,
     pub(super) generation: Generation,
-    /// Set while the client has its ConnectResponse, but the attach is not applied. Only pings and authentication are served then.
-    pub(super) is_attaching: bool,
+    /// The zxid of the state at which the attach was accepted, until it is applied.
+    pub(super) accepted_at: Option<Zxid>,
     pub(super) is_ostler_client: bool,
     pub(super) sequence: Sequence,
     pub(super) timeout_ms: u32,
@@ -359,7 +359,7 @@ impl Connection {
             phase: Phase::Fresh,
             session: SessionId::NONE,
             generation: Generation(0),
-            is_attaching: false,
+            accepted_at: None,
             is_ostler_client: false,
             sequence: Sequence(0),
             timeout_ms: 0,
@@ -395,6 +395,12 @@ impl Connection {
     /// Whether the connection has a replicated session.
     pub(super) fn has_replicated_session(&self) -> bool {
         self.session != SessionId::NONE && !self.is_read_only
+    }
+
+    /// Whether the client has its ConnectResponse, but the attach is not applied (invariant 5e).
+    #[inline]
+    pub(super) fn is_attaching(&self) -> bool {
+        self.accepted_at.is_some()
     }
 
     /// Whether the client waits for replies that are not in the output yet, or whose requests have not been read.

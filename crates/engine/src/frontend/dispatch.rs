@@ -5,5 +5,4 @@
 mod input;
 mod ordering;
 mod publication;
-pub(super) mod unsolicited_pings;
 pub(super) mod watched_changes;

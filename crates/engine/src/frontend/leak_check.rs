@@ -38,7 +38,6 @@ impl Frontend {
             disconnects,
             installs: _,
             lease_checks: _,
-            ping_checks: _,
             long_replies,
             published: _,
             keeper: _,
@@ -77,7 +76,7 @@ impl Frontend {
             (
                 "connections that wait for their session",
                 count(|connection| {
-                    connection.is_attaching
+                    connection.is_attaching()
                         || matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))
                 }),
             ),

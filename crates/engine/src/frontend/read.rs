@@ -18,7 +18,7 @@ mod source;
 
 use ostler_recorder::display_name;
 use ostler_tree::Pin;
-use ostler_types::ErrorCode;
+use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_watches::Modes;
 use ostler_wire::keeper::{Read, ReplyForm};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
@@ -92,8 +92,23 @@ impl Frontend {
                 self.read_one(cx, request)
             }
             MultiRead => self.read_many(cx, request),
+            OpCode::Ping => {
+                self.answer_ping(cx);
+                Ok(())
+            }
             _ => self.read_session(cx, request),
         }
+    }
+
+    #[inline]
+    pub(super) fn answer_ping(&mut self, cx: &RequestContext<'_>) {
+        let connection = &mut self.connections[cx.id];
+        // This connection has all events up to the view's zxid, apart from those that its watches have missed while a setWatches is
+        // deferred, or that a replay has yet to send.
+        let is_behind = connection.awaits_watches() || connection.is_replaying();
+        let zxid = if is_behind { Zxid::ZERO } else { cx.view.zxid() };
+        ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
+        self.answered(cx.id, OpCode::Ping, Xid::PING, zxid, cx.received, cx.now);
     }
 
     fn read_one(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {

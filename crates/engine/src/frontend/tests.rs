@@ -238,11 +238,11 @@ fn requests_wait_for_the_renewal_of_an_expired_lease() {
 #[test]
 fn an_extended_lease_answers_pings_and_takes_writes_while_reads_wait_for_a_barrier() {
     let (mut frontend, inbox, [id, excluded]) = with_sessions();
-    let now = START + 10 * LEASE_END_MS;
+    let now = START + LEASE_END_MS;
     frontend.settings.lease.extend(now, [frontend.session_of(excluded).unwrap()].into_iter());
     frontend.tick(now);
     assert_eq!([id, excluded].map(|id| frontend.end_of(id)), [None, Some(ConnectionEnd::LeaseOver)]);
-    for request in [get("/", false), Request::Ping, Request::Delete { path: "/a".into(), version: -1 }] {
+    for request in [Request::Ping, get("/", false), Request::Delete { path: "/a".into(), version: -1 }] {
         send(&mut frontend, id, &request, now);
     }
     assert_eq!(answers(&mut frontend, id), [(0, Vec::new())], "the ping");
@@ -252,30 +252,38 @@ fn an_extended_lease_answers_pings_and_takes_writes_while_reads_wait_for_a_barri
 }
 
 #[test]
-fn a_client_that_waits_for_a_long_command_without_pinging_gets_a_ping_reply_in_each_half_timeout() {
-    let (mut frontend, inbox, ids @ [waiting, _idle, strict]) = with_sessions();
-    frontend.record_latencies(|| START);
-    frontend.connections[strict].is_ostler_client = true;
-    for id in [waiting, strict] {
-        send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START);
-    }
-    for (later, is_suspended, has_lease, expected) in [
-        (2_900, true, true, 0),
-        (3_000, true, true, 1),
-        (5_900, true, true, 0),
-        (6_000, false, true, 0),
-        (8_000, true, false, 0),
-        (8_100, true, true, 1),
-    ] {
-        let now = START + Millis(later);
-        inbox.set_has_suspended_command(is_suspended);
-        if has_lease {
-            frontend.settings.lease.renew(now);
-        }
+fn a_client_that_waits_for_a_long_command_gets_no_reply_and_keeps_its_session() {
+    let (mut frontend, inbox, ids @ [waiting, idle]) = with_sessions();
+    send(&mut frontend, waiting, &Request::Delete { path: "/a".into(), version: -1 }, START);
+    frontend.take_requests(START, START + Millis(100));
+    inbox.set_has_suspended_command(true);
+    for now in (1..=9).map(|second| START + Millis(1_000) * second) {
+        frontend.settings.lease.renew(now);
         frontend.tick(now);
-        frontend.record_latencies(|| now);
-        assert_eq!(ids.map(|id| answers(&mut frontend, id).len()), [expected, 0, 0], "{later}");
-        assert_eq!(frontend.connections[waiting].activity.last_heard() == now, expected == 1, "{later}");
+        assert_eq!(
+            frontend.take_requests(now, now).unwrap().touches,
+            [(frontend.connections[waiting].session, now)]
+        );
+        assert_eq!(ids.map(|id| take_output(&mut frontend, id)), [0, 0]);
+    }
+    for (id, end) in [(waiting, None), (idle, Some(ConnectionEnd::TimedOut))] {
+        send(&mut frontend, id, &Request::Ping, START + Millis(9_000));
+        assert_eq!(frontend.end_of(id), end);
+    }
+}
+
+#[test]
+fn no_request_is_taken_a_whole_timeout_after_the_previous_one() {
+    for request in [Request::Ping, get("/", false), Request::Delete { path: "/a".into(), version: -1 }] {
+        for (percent, expected) in [(99, (1, None)), (100, (0, Some(ConnectionEnd::TimedOut)))] {
+            let (mut frontend, _inbox, id) = with_session();
+            let now = START + Millis::from(TIMEOUT_MS) * percent / 100;
+            frontend.settings.lease.renew(now);
+            send(&mut frontend, id, &request, now);
+            let taken = answers(&mut frontend, id).len() + usize::from(!frontend.commands.is_empty());
+            assert_eq!((taken, frontend.end_of(id)), expected);
+            assert_eq!(frontend.take_requests(now, now).unwrap().touches, [(S, now)]);
+        }
     }
 }
 

@@ -29,6 +29,7 @@ impl Replica {
             (is_first && state.session(session)?.generation == seen).then_some((chunk, session, seen.next()))
         });
         let accepted: Vec<_> = accepted.collect();
+        let zxid = state.last_zxid();
         drop(state);
         for (chunk, session, generation) in accepted {
             if let Some(waiter) = self.pending.accept(chunk) {
@@ -36,6 +37,7 @@ impl Replica {
                     connection,
                     session,
                     generation,
+                    zxid,
                 });
             }
         }

@@ -5,7 +5,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 
 use super::{RoundTrip, ServiceReport, ServiceTimes};
-use crate::silence::put_ms;
+use crate::peer::put_ms;
 
 /// Lets `node` compute a round trip without a reply of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -42,7 +42,7 @@ fn xids(world: &mut World, peer: Peer) -> Vec<i32> {
 #[test]
 fn hundreds_of_readers_of_a_large_znode_wait_for_longer_than_their_timeout_and_get_pings_answered() {
     let (mut world, _) = with_znode(MB, UNSENT_LIMIT);
-    let sessions: Vec<_> = (0..200).map(|_| world.connect(0, 2_000)).collect();
+    let sessions: Vec<_> = (0..200).map(|_| world.connect_ostler(0, 2_000)).collect();
     for session in &sessions {
         world.takes(session.peer, 32_000);
         world.ask(session.peer, 1, &get("/a", false));

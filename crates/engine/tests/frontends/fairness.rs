@@ -73,8 +73,9 @@ fn a_client_has_its_share_of_the_request_limit_while_another_exceeds_it() {
 }
 
 #[test]
-fn a_connection_that_waits_for_capacity_gets_its_pings_answered() {
-    let (mut world, flood, _) = two_clients(2);
+fn ostlers_client_gets_its_pings_answered_while_it_waits_for_capacity() {
+    let (mut world, ..) = two_clients(2);
+    let flood = world.connect_ostler(0, 6_000).peer;
     world.hold_disk = true;
     (0..2).for_each(|xid| world.ask(flood, xid, &set("/flood", b"")));
     for _ in 0..5 {
@@ -178,7 +179,8 @@ fn a_ping_after_a_large_refused_write_needs_no_turn() {
 
 #[test]
 fn a_ping_that_has_waited_for_a_turn_does_not_wait_for_capacity() {
-    let (mut world, flood, client) = two_clients(2);
+    let (mut world, flood, _) = two_clients(2);
+    let client = world.connect_ostler(0, 6_000).peer;
     world.hold_disk = true;
     (0..5_000).for_each(|xid| world.ask(flood, xid, &Request::Ping));
     world.ask(client, 1, &set("/quiet", b""));

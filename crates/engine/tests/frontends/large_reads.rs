@@ -57,10 +57,10 @@ fn a_reply_of_40_mb_is_made_as_the_client_takes_it_and_shows_one_state() {
     world.takes(reader, usize::MAX);
     world.advance(Millis(10));
     let frames = world.frames(reader);
-    assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [5, Xid::PING.0, -1]);
+    assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [5, -1, Xid::PING.0]);
     assert!(frames.is_sorted_by_key(|frame| frame.zxid));
     assert!(data_of_results(&frames[0]).into_iter().eq((0..80).map(|child| vec![child; 500_000])));
-    assert_eq!(frames[2].event(), Some((EventType::NodeDataChanged, "/p/79".into())));
+    assert_eq!(frames[1].event(), Some((EventType::NodeDataChanged, "/p/79".into())));
 }
 
 #[test]

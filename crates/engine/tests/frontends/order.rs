@@ -49,19 +49,27 @@ fn a_waiting_read_does_not_show_a_later_write() {
 }
 
 #[test]
-fn pings_and_authentication_overtake_deferred_requests() {
-    let mut world = World::new();
-    let s = world.connect(0, 10_000);
-    world.hold_disk = true;
-    world.ask(s.peer, 1, &create("/a", 0));
-    world.ask(s.peer, 2, &get("/a", false));
-    world.ask(s.peer, -2, &Request::Ping);
-    world.ask(s.peer, -4, &Request::Auth { scheme: Some("digest".into()), auth: Some(b"u:p") });
-    world.settle();
-    assert_eq!(xids(&world.frames(s.peer)), [-2, -4]);
-    world.hold_disk = false;
-    world.settle();
-    assert_eq!(xids(&world.frames(s.peer)), [1, 2]);
+fn only_authentication_and_the_pings_of_ostlers_client_overtake() {
+    for (is_stock, early, late) in
+        [(true, &[-4][..], &[1, -2, 2, 3, -2][..]), (false, &[-2, -2, -4], &[1, 2, 3])]
+    {
+        let mut world = World::new();
+        let s = if is_stock { world.connect(0, 10_000) } else { world.connect_ostler(0, 10_000) };
+        world.hold_disk = true;
+        world.ask(s.peer, 1, &create("/a", 0));
+        world.ask(s.peer, -2, &Request::Ping);
+        world.ask(s.peer, 2, &create("/b", 0));
+        world.ask(s.peer, 3, &Request::WhoAmI);
+        world.ask(s.peer, -2, &Request::Ping);
+        world.ask(s.peer, -4, &Request::Auth { scheme: Some("digest".into()), auth: Some(b"u:p") });
+        world.settle();
+        assert_eq!(xids(&world.frames(s.peer)), early);
+        world.hold_disk = false;
+        world.settle();
+        let frames = world.frames(s.peer);
+        assert_eq!(xids(&frames), late);
+        assert!(frames.is_sorted_by_key(|frame| frame.zxid), "{frames:?}");
+    }
 }
 
 #[test]

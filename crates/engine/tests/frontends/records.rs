@@ -170,7 +170,7 @@ fn a_snapshot_is_sent_in_order_and_only_to_the_super_user() {
     world.ask(super_user, 3, &get("/later", false));
     world.ask(super_user, -2, &Request::Ping);
     world.settle();
-    assert_eq!(world.frames(super_user).iter().map(|frame| frame.xid).collect::<Vec<_>>(), [-2]);
+    assert_eq!(world.frames(super_user), []);
     let (frontend, token, read) = world.snapshot_reads.remove(0);
     assert_eq!(read, SnapshotRead::New);
     let now = world.now;
@@ -179,7 +179,7 @@ fn a_snapshot_is_sent_in_order_and_only_to_the_super_user() {
     world.frontends[frontend].answer_snapshot(token, Ok(b"again".to_vec()), now);
     world.settle();
     let frames = world.frames(super_user);
-    assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [1, 2, 3, -2]);
     assert_eq!(data_of(&frames[0]), b"told");
 
     world.ask(super_user, 4, &get(NEW, false));

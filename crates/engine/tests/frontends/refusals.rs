@@ -5,14 +5,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use ostler_engine::ConnectionEnd;
 use ostler_tree::{SizeLimits, Tenant};
 use ostler_types::time::Millis;
-use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
-use ostler_wire::connect::OSTLER_CLIENT;
+use ostler_types::{ErrorCode, Xid};
+use ostler_wire::Request;
 use ostler_wire::multi::WriteOp;
-use ostler_wire::{ConnectRequest, Request};
 
 use crate::keeper::clickhouse;
 use crate::tenants::{self, add, add_with, tenant};
-use crate::world::{Peer, Session, World, code, create, create_with, delete, get, set};
+use crate::world::{Peer, World, code, create, create_with, delete, get, set};
 
 const TIMEOUT_MS: i32 = 4_000;
 const TIMEOUT: Millis = Millis(TIMEOUT_MS as u64);
@@ -28,11 +27,12 @@ fn answers(world: &mut World, peer: Peer) -> Vec<(i32, i32)> {
     world.frames(peer).iter().filter(|frame| frame.xid > 0).map(|frame| (frame.xid, frame.err)).collect()
 }
 
-/// Lets time pass while the client sends pings, all of which must be answered.
+/// Lets time pass while the client sends pings. Its connection stays open, and no other request is answered.
 fn wait(world: &mut World, peer: Peer, time: Millis) {
     for _ in 0..time.get() / 500 {
-        let frames = world.call(peer, Xid::PING.0, &Request::Ping);
-        assert!(frames.len() == 1 && frames[0].xid == Xid::PING.0, "{frames:?}");
+        world.ask(peer, Xid::PING.0, &Request::Ping);
+        world.settle();
+        assert_eq!((answers(world, peer), world.closed(peer)), (vec![], None));
         world.advance(Millis(500));
     }
 }
@@ -104,10 +104,12 @@ fn a_stock_clients_backlog_proceeds_at_the_rate_of_its_tenant() {
     (1..=35).for_each(|xid| world.ask(peer, xid, &set("/a", b"")));
     world.ask(peer, Xid::PING.0, &Request::Ping);
     world.advance(Millis(1_000));
-    let early = world.frames(peer);
-    assert!(early.len() < 30 && early.iter().any(|frame| frame.xid == Xid::PING.0), "{early:?}");
+    let mut frames = world.frames(peer);
+    assert!(frames.len() < 29, "{frames:?}");
     world.advance(Millis(3_000));
-    assert_eq!(answers(&mut world, peer), (early.len() as i32..=35).map(|xid| (xid, 0)).collect::<Vec<_>>());
+    frames.extend(world.frames(peer));
+    let expected = (1..=35).chain([Xid::PING.0]).map(|xid| (xid, 0));
+    assert!(frames.iter().map(|frame| (frame.xid, frame.err)).eq(expected), "{frames:?}");
     assert_eq!(world.closed(peer), None);
 }
 
@@ -263,27 +265,10 @@ fn a_limit_that_only_apply_detects_costs_a_stock_client_its_connection() {
     assert_eq!(world.closed(peer), Some(ConnectionEnd::Throttled));
 }
 
-fn ostlers_client(world: &mut World) -> Session {
-    let (peer, mut bytes) = (world.open(0), Vec::new());
-    ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: Zxid::ZERO,
-        timeout_ms: TIMEOUT_MS,
-        session: SessionId::NONE,
-        password: Some(&OSTLER_CLIENT),
-        read_only: Some(false),
-    }
-    .encode(&mut bytes);
-    world.send(peer, &bytes);
-    world.settle();
-    let (id, timeout_ms, password) = world.handshake_answer(peer).unwrap();
-    Session { peer, id, timeout_ms, password: password.unwrap().try_into().unwrap() }
-}
-
 #[test]
 fn other_clients_get_their_error_at_once_also_after_a_reconnect() {
     let mut world = world();
-    let (first, keeper) = (ostlers_client(&mut world), clickhouse(&mut world).peer);
+    let (first, keeper) = (world.connect_ostler(0, TIMEOUT_MS), clickhouse(&mut world).peer);
     world.set_memory(false);
     let error = |world: &mut World, peer| world.call(peer, 1, &create("/c", 0))[0].err;
     assert_eq!(error(&mut world, keeper), ostler_wire::keeper::OUT_OF_MEMORY);
@@ -295,7 +280,7 @@ fn other_clients_get_their_error_at_once_also_after_a_reconnect() {
 #[test]
 fn no_client_is_refused_before_the_other_servers_have_reported_their_disk_space() {
     let mut world = world();
-    let peer = ostlers_client(&mut world).peer;
+    let peer = world.connect_ostler(0, TIMEOUT_MS).peer;
     world.set_room(false);
     world.room.awaits_space_reports.store(true, Relaxed);
     check_delay(&mut world, peer, &create("/c", 0), |world| world.set_room(true));

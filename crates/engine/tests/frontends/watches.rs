@@ -231,7 +231,7 @@ fn no_zxid_is_shown_while_watches_arrive_that_may_have_missed_something() {
 #[test]
 fn a_ping_shows_no_zxid_while_watches_wait_that_may_have_missed_something() {
     let mut world = World::new();
-    let (s, writer) = (world.connect(0, 10_000), world.connect(1, 10_000));
+    let (s, writer) = (world.connect_ostler(0, 10_000), world.connect(1, 10_000));
     let seen = world.must(writer.peer, &create("/a", 0)).zxid;
     world.must(writer.peer, &set("/a", b"x"));
     world.hold_disk = true;

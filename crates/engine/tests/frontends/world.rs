@@ -466,13 +466,18 @@ impl World {
     }
 
     pub fn ask_session(&mut self, peer: Peer, timeout_ms: i32, resume: Option<&Session>) {
-        let (zeros, mut bytes) = ([0; 16], vec![]);
+        let (session, password) = resume.map_or((SessionId::NONE, [0; 16]), |s| (s.id, s.password));
+        self.send_handshake(peer, timeout_ms, session, &password);
+    }
+
+    fn send_handshake(&mut self, peer: Peer, timeout_ms: i32, session: SessionId, password: &[u8]) {
+        let mut bytes = vec![];
         ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
             timeout_ms,
-            session: resume.map_or(SessionId::NONE, |s| s.id),
-            password: Some(resume.map_or(&zeros, |s| &s.password)),
+            session,
+            password: Some(password),
             read_only: Some(false),
         }
         .encode(&mut bytes);
@@ -481,8 +486,17 @@ impl World {
 
     /// A new session on `frontend`.
     pub fn connect(&mut self, frontend: usize, timeout_ms: i32) -> Session {
+        self.connect_with(frontend, timeout_ms, &[0; 16])
+    }
+
+    /// The same for Ostler's client.
+    pub fn connect_ostler(&mut self, frontend: usize, timeout_ms: i32) -> Session {
+        self.connect_with(frontend, timeout_ms, &ostler_wire::connect::OSTLER_CLIENT)
+    }
+
+    fn connect_with(&mut self, frontend: usize, timeout_ms: i32, password: &[u8]) -> Session {
         let peer = self.open(frontend);
-        self.ask_session(peer, timeout_ms, None);
+        self.send_handshake(peer, timeout_ms, SessionId::NONE, password);
         self.settle();
         let (id, timeout_ms, password) = self.handshake_answer(peer).expect("a handshake is answered");
         assert!(timeout_ms > 0);

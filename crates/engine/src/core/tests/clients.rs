@@ -14,7 +14,6 @@ pub(super) fn receive(world: &mut World, node: u64, commands: CommandBuffer) {
         commands,
         handshakes: vec![],
         touches: vec![],
-        detached: vec![],
         heard_through: now,
         barrier: None,
         installs: 0,

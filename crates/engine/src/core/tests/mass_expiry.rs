@@ -33,7 +33,6 @@ impl World {
             commands: Default::default(),
             handshakes: vec![],
             touches: session.into_iter().map(|session| (session, now)).collect(),
-            detached: vec![],
             heard_through: now,
             barrier: None,
             installs: 0,

@@ -1,7 +1,7 @@
-//! Silence accumulates across stalls and elections (decision 3). Sessions have a timeout of 4 s.
+//! The silence that ends a session, across stalls, restarts and elections (decision 3). Sessions have a timeout of 4 s.
 
+use ostler_types::NodeId;
 use ostler_types::time::Millis;
-use ostler_types::{Generation, NodeId};
 
 use super::{FrontendId, FrontendRequests, TICK_MS, World};
 
@@ -24,7 +24,6 @@ fn listen(world: &mut World, ms: Millis, active: Option<u64>) {
                 commands: Default::default(),
                 handshakes: vec![],
                 touches: session.filter(|_| active == Some(node)).into_iter().collect(),
-                detached: vec![],
                 heard_through: now,
                 barrier: None,
                 installs: 0,
@@ -33,17 +32,6 @@ fn listen(world: &mut World, ms: Millis, active: Option<u64>) {
         }
         world.pass(TICK_MS);
     }
-}
-
-/// Reports the end of a connection of the session on `node`.
-fn disconnect(world: &mut World, node: u64, generation: u64) {
-    let session = world.core(node).replica.state().read().sessions().next().unwrap().0;
-    world.core(node).replica.detach(vec![(session, Generation(generation))]);
-}
-
-fn restart_leader(world: &mut World) {
-    let leader = (1..=3).find(|&node| world.core(node).is_leader());
-    leader.into_iter().for_each(|leader| world.restart(leader));
 }
 
 /// Moves the leadership between nodes 1 and 2.
@@ -67,37 +55,19 @@ fn lifetime(world: &mut World, fault: impl Fn(&mut World)) -> u64 {
 }
 
 #[test]
-fn repeated_elections_do_not_keep_a_dead_session() {
+fn a_new_leader_grants_a_timeout_and_a_lease_whatever_the_earlier_silence() {
     for owner in 1..=3 {
-        let lifetime = lifetime(&mut with_session_on(owner), change_leader);
-        assert!((4_000..5_000).contains(&lifetime), "{owner}: {lifetime}");
-    }
-}
-
-#[test]
-fn repeated_elections_do_not_keep_the_session_of_a_dead_server() {
-    let mut world = with_session_on(3);
-    listen(&mut world, Millis(2_000), None);
-    world.dead.insert(3);
-    let lifetime = lifetime(&mut world, change_leader);
-    assert!((5_300..=6_000).contains(&lifetime), "{lifetime}");
-}
-
-#[test]
-fn repeated_restarts_do_not_keep_a_session_without_a_connection() {
-    for owner in 1..=3 {
-        for fault in [&restart_leader as &dyn Fn(&mut World), &|world| world.restart(owner)] {
-            let mut world = with_session_on(owner);
-            disconnect(&mut world, owner, 1);
-            let lifetime = lifetime(&mut world, fault);
-            assert!((4_000..=6_000).contains(&lifetime), "{owner}: {lifetime}");
-        }
+        let mut world = with_session_on(owner);
+        listen(&mut world, Millis(3_500), None);
+        change_leader(&mut world);
+        let lifetime = lifetime(&mut world, |_| ());
+        assert!((5_333..5_600).contains(&lifetime), "{owner}: {lifetime}");
     }
 }
 
 #[test]
 fn only_the_first_crash_of_its_server_extends_a_silent_session() {
-    let lifetime = lifetime(&mut with_session_on(1), |world| world.restart(1));
+    let lifetime = lifetime(&mut with_session_on(3), |world| world.restart(3));
     assert!((5_000..=7_000).contains(&lifetime), "{lifetime}");
 }
 
@@ -117,19 +87,6 @@ fn a_client_that_dies_with_its_server_gets_one_timeout_from_the_restart() {
     world.restart(3);
     let lifetime = lifetime(&mut world, |_| ());
     assert!((4_000..=4_500).contains(&lifetime), "{lifetime}");
-}
-
-#[test]
-fn a_dead_server_holds_no_lease_for_a_session_without_a_connection() {
-    // The end of another connection than the current one says nothing.
-    for (generation, expected) in [(1, 2_300..=2_600), (0, 5_200..=5_600)] {
-        let mut world = with_session_on(3);
-        disconnect(&mut world, 3, generation);
-        listen(&mut world, Millis(3_000), None);
-        world.dead.insert(3);
-        let lifetime = lifetime(&mut world, change_leader);
-        assert!(expected.contains(&lifetime), "{generation}: {lifetime}");
-    }
 }
 
 #[test]
@@ -172,5 +129,5 @@ fn after_a_long_outage_a_client_has_its_whole_timeout_to_return() {
         listen(&mut world, TICK_MS, None);
     }
     let lifetime = lifetime(&mut world, |_| ());
-    assert!((4_000..4_500).contains(&lifetime), "{lifetime}");
+    assert!((5_300..5_800).contains(&lifetime), "{lifetime}");
 }

@@ -2,8 +2,8 @@
 //! heartbeat.
 
 use ostler_recorder::{ClientKind, Recorder, STALL_MS};
+use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Generation, SessionId};
 
 use super::Connection;
 use super::connections::Connections;
@@ -20,6 +20,10 @@ const LONGEST_REPORT_MS: Millis = Millis(60_000);
 #[derive(Debug)]
 pub(in crate::frontend) struct Activity {
     last_heard: MonoTime,
+    /// The last time at which the session was reported as active because its client waited for this server.
+    last_waited: MonoTime,
+    /// The last activity that this server has accepted under its lease. No expiry is decided within a timeout of it.
+    pub(in crate::frontend) renewed: MonoTime,
     /// Time of the last heartbeat that was passed to the flight recorder.
     last_recorded: MonoTime,
     /// Set from a heartbeat until the next report.
@@ -47,6 +51,8 @@ impl Activity {
     pub(in crate::frontend) fn new(now: MonoTime) -> Self {
         Activity {
             last_heard: now,
+            last_waited: now,
+            renewed: now,
             last_recorded: now,
             is_unreported: false,
             finding: Finding::None,
@@ -59,6 +65,11 @@ impl Activity {
     /// Time of the client's last heartbeat.
     pub(in crate::frontend) fn last_heard(&self) -> MonoTime {
         self.last_heard
+    }
+
+    #[inline]
+    pub(in crate::frontend) fn renew(&mut self) {
+        self.renewed = self.last_heard.max(self.last_waited);
     }
 
     /// Restarts the idle time when a read-only session is established.
@@ -81,8 +92,6 @@ pub(in crate::frontend) struct Heartbeats {
     active: Vec<ConnId>,
     /// Unreported heartbeats of removed connections.
     departed: Vec<(SessionId, MonoTime)>,
-    /// Sessions whose connection has ended since the last report.
-    detached: Vec<(SessionId, Generation)>,
     /// Due at the time of the next report.
     stalls: StallDetector,
     /// The `heard_through` of the last report.
@@ -96,7 +105,6 @@ impl Heartbeats {
         Heartbeats {
             active: Vec::new(),
             departed: Vec::new(),
-            detached: Vec::new(),
             stalls: StallDetector::new(now),
             reported_through: now,
             empty_since: None,
@@ -108,8 +116,7 @@ impl Heartbeats {
     }
 
     pub(in crate::frontend) fn is_report_due(&self, now: MonoTime) -> bool {
-        // A handshake may complete after its connection has ended.
-        now >= self.next_report() || (self.empty_since.is_some() && !self.detached.is_empty())
+        now >= self.next_report()
     }
 
     /// Records and returns the stall that has delayed this report, if any.
@@ -177,23 +184,6 @@ impl Heartbeats {
         }
     }
 
-    /// Records that no more requests are taken from a connection.
-    pub(in crate::frontend) fn connection_ended(&mut self, connection: &Connection) {
-        // Until the attach is applied, its generation may still go to another connection.
-        if connection.has_replicated_session() && !connection.is_attaching {
-            self.detach(connection.session, connection.generation);
-        }
-    }
-
-    pub(in crate::frontend) fn detach(&mut self, session: SessionId, generation: Generation) {
-        self.detached.push((session, generation));
-    }
-
-    /// Returns the sessions whose connection has ended. They belong in the same message as a report.
-    pub(in crate::frontend) fn take_detached(&mut self) -> Vec<(SessionId, Generation)> {
-        std::mem::take(&mut self.detached)
-    }
-
     /// Keeps the unreported heartbeat of a removed connection for the next report.
     pub(in crate::frontend) fn connection_removed(&mut self, connection: &Connection) {
         if connection.activity.is_unreported && connection.has_replicated_session() {
@@ -211,11 +201,11 @@ impl Heartbeats {
     }
 
     /// Returns the active sessions with the times of their last heartbeats. All input that arrived before `heard_through` has
-    /// been read, except on the `paused` connections.
+    /// been read. The clients of the `waiting` connections are silent because of this server.
     pub(in crate::frontend) fn take_report(
         &mut self,
         connections: &mut Connections,
-        (paused, recorder): (&[ConnId], &Recorder),
+        (waiting, recorder): (&[ConnId], &Recorder),
         heard_through: MonoTime,
         now: MonoTime,
     ) -> Vec<(SessionId, MonoTime)> {
@@ -234,12 +224,13 @@ impl Heartbeats {
         }
         // The heartbeats of a paused connection are not read. That must not expire its session, unless the client has
         // stopped reading its output.
-        for &id in paused {
-            let connection = &connections[id];
+        for &id in waiting {
+            let connection = &mut connections[id];
             let timeout = Millis::from(connection.timeout_ms);
             let blocked = connection.output.blocked_since().map_or(Millis::ZERO, |since| now.since(since));
             if connection.has_replicated_session() && blocked < timeout {
                 touches.push((connection.session, heard_through));
+                connection.activity.last_waited = heard_through;
                 // Nor must the session be reported as silent.
                 let is_stale = now.since(connection.activity.last_recorded) > timeout / 4;
                 if is_stale && blocked < timeout / 4 && connection.activity.finding == Finding::None {
@@ -257,10 +248,10 @@ impl Heartbeats {
 
     #[cfg(any(test, feature = "simulation"))]
     pub(in crate::frontend) fn leak_check(&self, connections: &Connections) -> [(&'static str, usize); 2] {
-        let Heartbeats { active, departed, detached, stalls: _, reported_through: _, empty_since: _ } = self;
+        let Heartbeats { active, departed, stalls: _, reported_through: _, empty_since: _ } = self;
         [
             ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),
-            ("unreported heartbeats of disconnected sessions", departed.len() + detached.len()),
+            ("unreported heartbeats of disconnected sessions", departed.len()),
         ]
     }
 }
@@ -302,14 +293,5 @@ mod tests {
             heartbeats.connection_opened(&recorder, stall.ended);
             assert_eq!(heartbeats.stalls(stall.ended).collect::<Vec<_>>(), [stall]);
         }
-    }
-
-    #[test]
-    fn a_session_without_a_connection_does_not_wait_for_a_rare_report() {
-        let mut heartbeats = Heartbeats::new(MonoTime::ZERO);
-        let now = MonoTime(report(&mut heartbeats));
-        assert!(!heartbeats.is_report_due(now));
-        heartbeats.detach(SessionId(1), Generation(1));
-        assert!(heartbeats.is_report_due(now));
     }
 }

@@ -33,9 +33,9 @@ impl Frontend {
         let mut input = connection.decoder.join(bytes);
         let is_write =
             Head::decode(input.rest(), false).is_some_and(|head| head.operation.kind() == Kind::Write);
-        if is_write && self.lease_holds(id, now) {
+        if is_write {
             self.record_heartbeat(id, now);
-            if self.take_frames(id, &mut input, None, now) == Halt::Wait {
+            if self.renew_session(id, now) && self.take_frames(id, &mut input, None, now) == Halt::Wait {
                 self.keep_input(id, input, now);
                 self.stats.outstanding.set(self.flow.outstanding() as u64);
                 return self.resume_if_ready(now);
@@ -95,6 +95,7 @@ impl Frontend {
     ) {
         if !input.rest().is_empty() {
             self.require_lease(id, now);
+            self.close_if_attach_lost(id, state);
         }
         let connection = &mut self.connections[id];
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
@@ -149,11 +150,13 @@ impl Frontend {
         }
     }
 
-    /// Returns the reason why a connection cannot take the request at the start of `input` now. A ping needs no capacity.
+    /// Returns the reason why a connection cannot take the request at the start of `input` now. Only a queued ping needs capacity.
     #[inline(always)]
     fn pause_reason(&self, id: ConnId, input: &[u8]) -> Option<Pause> {
         let why = self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len());
-        why.filter(|&why| why != Pause::Capacity || !is_ping(input))
+        why.filter(|&why| {
+            why != Pause::Capacity || !is_ping(input) || !self.connections[id].answers_ping_at_once()
+        })
     }
 
     pub(in crate::frontend) fn halt<T>(&mut self, id: ConnId, why: Pause) -> Result<T, Halt> {

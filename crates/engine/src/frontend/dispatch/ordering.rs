@@ -1,10 +1,10 @@
 //! Decides when each request of a connection is served.
 //!
-//! Replies are sent in request order; only pings and authentication bypass it. A request that cannot be served at once enters the
-//! connection's [queue](crate::frontend::request::request_queue). The rules are:
+//! Replies are sent in request order; only authentication bypasses it, and the pings of Ostler's client and proxy. A request that cannot be
+//! served at once enters the connection's [queue](crate::frontend::request::request_queue). The rules are:
 //!
-//! 1. A request waits behind deferred requests and long replies, and for its connection's attach.
-//! 2. A read, or a refusal, waits for the earlier writes in flight. So a session reads its own writes. The read is
+//! 1. A request waits behind deferred requests and long replies. All but ping and setWatches also wait for the connection's attach.
+//! 2. A read, ping or refusal waits for the earlier writes in flight. So a session reads its own writes. The read is
 //!    [pipelined](crate::frontend::read::pipelined_reads) if a pinned state can serve it and the output has capacity for its reply. Otherwise it
 //!    is deferred.
 //! 3. Every request waits for a reconfig in flight, whose reply comes later than the replies to writes that are applied after
@@ -14,13 +14,13 @@
 
 use ostler_tree::{Pin, State};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, Xid, Zxid};
-use ostler_wire::{OpCode, ReplyWriter};
+use ostler_types::{ErrorCode, Zxid};
+use ostler_wire::OpCode;
 
 use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::ErrorBody;
-use crate::frontend::request::operation::Kind;
+use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::request_queue::{Entry, RequestQueue, Wait};
 use crate::frontend::request::{ClientRequest, Progress, RequestContext, Stop};
 use crate::{ConnId, ConnToken};
@@ -35,15 +35,32 @@ impl Connection {
         self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.holds_requests()
     }
 
-    /// Whether no request in order may be served now, whatever the queue holds.
+    /// Whether reads and writes must wait, whatever the queue holds.
     #[inline]
-    pub(in crate::frontend) fn holds_requests(&self) -> bool {
-        self.refusals.is_delayed() || self.is_attaching
+    fn holds_requests(&self) -> bool {
+        self.refusals.is_delayed() || self.is_attaching()
+    }
+
+    /// Whether this operation must wait even at the front of the queue. Until the attach is committed, a write of the previous connection
+    /// may still be applied, so no read may show its absence.
+    pub(in crate::frontend) fn holds(&self, operation: Operation) -> bool {
+        match operation.kind() {
+            Kind::Ping => false,
+            _ if operation.is_set_watches() => self.refusals.is_delayed(),
+            _ => self.holds_requests(),
+        }
+    }
+
+    /// Whether a ping is answered on arrival. Some libraries match replies by position, and no handshake identifies them. A proxy
+    /// restores the order for its client.
+    #[inline]
+    pub(super) fn answers_ping_at_once(&self) -> bool {
+        self.queue().is_empty() || self.is_ostler_client || self.is_proxied()
     }
 
     /// Whether the first blocked request must keep waiting.
     fn must_keep_waiting(&self, Entry { request, wait }: &Entry) -> bool {
-        self.holds_requests()
+        self.holds(request.operation)
             || match wait {
                 Wait::Order => self.must_wait_for_writes(request.kind()),
                 Wait::EarlierReplies => self.queue().has_writes(),
@@ -67,13 +84,17 @@ impl Frontend {
         debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
         connection.keeper.observe_request(request.operation);
         match request.kind() {
-            Kind::Ping => self.answer_ping(id, state, now),
+            Kind::Ping if connection.answers_ping_at_once() => {
+                self.answer_ping(&RequestContext::new(id, &request, state, now))
+            }
             Kind::Auth => self.authenticate(id, &request, now),
             Kind::Unsupported => self.refuse_on_arrival(id, &request, ErrorCode::Unimplemented, state, now),
             _ if connection.lacks_quorum_for(request.operation) => {
                 self.refuse_on_arrival(id, &request, ErrorCode::NotReadOnly, state, now);
             }
-            _ if !connection.must_defer(request.kind()) => {
+            _ if !connection.must_defer(request.kind())
+                || connection.queue().is_empty() && !connection.holds(request.operation) =>
+            {
                 self.serve(&RequestContext::new(id, &request, state, now), request)
             }
             _ if connection.queue().blocked_len() > 0 => self.defer(id, request),
@@ -165,6 +186,7 @@ impl Frontend {
     fn serve(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
         let outcome = match (request.progress, request.operation.kind()) {
             (Progress::Refused(error), _) => return self.answer_refused(cx, &request, error),
+            (_, Kind::Ping) => return self.answer_ping(cx),
             (_, Kind::Write) => self.submit_write(cx.id, &request, Some(cx.state), cx.now),
             (_, Kind::Close) => self.serve_close(cx, &request),
             _ => match self.admit_read(cx, &request) {
@@ -291,33 +313,5 @@ impl Frontend {
             error,
         );
         self.answered(id, request.operation.nearest(), xid, zxid, received, now);
-    }
-
-    /// Closes a connection whose accepted attach can no longer succeed, and returns whether it did. The inbox must be drained.
-    pub(super) fn close_if_attach_lost(&mut self, id: ConnId, state: &State) -> bool {
-        let connection = &self.connections[id];
-        // A new leader may lack the attach. Its refusal then takes another commit.
-        let is_lost = connection.is_attaching
-            && state.session(connection.session).is_none_or(|row| row.generation >= connection.generation);
-        if is_lost {
-            self.close(id, ConnectionEnd::AttachLost);
-        }
-        is_lost
-    }
-
-    fn answer_ping(&mut self, id: ConnId, state: &State, now: MonoTime) {
-        if self.close_if_attach_lost(id, state) {
-            return;
-        }
-        let connection = &self.connections[id];
-        // The inbox is drained, so this connection has all events up to the state's zxid. The exception is events that its
-        // watches have missed while a setWatches is deferred, or that a replay has yet to send.
-        let is_behind = connection.awaits_watches() || connection.is_replaying();
-        self.send_ping_reply(id, if is_behind { Zxid::ZERO } else { state.last_zxid() }, now);
-    }
-
-    pub(super) fn send_ping_reply(&mut self, id: ConnId, zxid: Zxid, now: MonoTime) {
-        ReplyWriter::begin(self.connections[id].output.bytes(), Xid::PING, zxid, None);
-        self.answered(id, OpCode::Ping, Xid::PING, zxid, now, now);
     }
 }

@@ -32,7 +32,7 @@ pub use tickets::{Authenticator, Mac};
 use tickets::{Grant, Tickets};
 
 /// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
-pub(in crate::frontend) const KEEPALIVE_INTERVAL: Millis = Millis(250);
+const KEEPALIVE_INTERVAL: Millis = Millis(250);
 
 /// The data that the frontends of one server share for proxies.
 #[derive(Default)]
@@ -134,11 +134,6 @@ impl Connection {
         self.fence()?.generation()
     }
 
-    /// Whether the peer tolerates a ping reply that it has not requested. Ostler's client and older proxies reject it.
-    pub(in crate::frontend) fn takes_unsolicited_pings(&self) -> bool {
-        if self.is_proxied() { self.fence().is_some() } else { !self.is_ostler_client }
-    }
-
     /// Whether the ConnectResponse may precede the attach.
     pub(in crate::frontend) fn takes_early_response(&self) -> bool {
         !self.is_proxied() || self.fence().is_some_and(|fence| fence.takes_early_response)
@@ -194,7 +189,7 @@ impl Connection {
             && self.end.is_none()
             && std::mem::take(&mut resumable.owes_progress)
         {
-            let published = if self.is_attaching { Zxid::ZERO } else { published };
+            let published = if self.accepted_at.is_some() { Zxid::ZERO } else { published };
             let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
             let (is_keeper, is_linearizable) = (self.keeper.is_recognised(), self.is_linearizable);
             let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
@@ -279,7 +274,8 @@ impl Frontend {
             let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
             window.append_to(connection.output.bytes(), start);
             if connection.fence().is_some() {
-                Fenced { is_attaching: connection.is_attaching }.append_to(connection.output.bytes(), start);
+                Fenced { is_attaching: connection.is_attaching() }
+                    .append_to(connection.output.bytes(), start);
             }
             self.send_ticket(id);
         }
@@ -312,10 +308,10 @@ impl Frontend {
     }
 
     fn send_keepalives(&mut self) {
-        let waiting = self
-            .connections
-            .iter()
-            .filter(|connection| connection.is_proxied() && connection.awaits_replies());
+        // A proxy that moves a session holds its client's requests back until the attach.
+        let is_waiting = |it: &Connection| it.awaits_replies() || it.is_attaching() && it.has_sent_all();
+        let waiting =
+            self.connections.iter().filter(|connection| connection.is_proxied() && is_waiting(connection));
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
             self.flush(id);
         }

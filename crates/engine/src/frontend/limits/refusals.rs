@@ -126,7 +126,7 @@ impl Connection {
     }
 
     fn deferred_close(&self) -> Option<&ClientRequest<'static>> {
-        self.queue().blocked().next_back().filter(|last| last.kind() == Kind::Close)
+        self.queue().blocked().rfind(|it| it.kind() != Kind::Ping).filter(|last| last.kind() == Kind::Close)
     }
 
     /// Whether this error must reach the client as the loss of its connection.
@@ -332,7 +332,7 @@ impl Frontend {
     /// Closes the connection. If the client has asked to close its session, that is done without a reply.
     fn give_up(&mut self, id: ConnId, now: MonoTime) {
         let connection = &self.connections[id];
-        if let Some(close) = connection.deferred_close().filter(|_| !connection.is_attaching) {
+        if let Some(close) = connection.deferred_close().filter(|_| !connection.is_attaching()) {
             let close = close.released(0);
             let state = self.state.clone();
             self.submit_close(id, &close, &state.read(), now);

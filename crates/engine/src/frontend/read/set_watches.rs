@@ -25,7 +25,7 @@ use ostler_watches::Modes;
 pub(in crate::frontend) const CATCH_UP_ZXID: Zxid = Zxid(-1);
 
 impl Frontend {
-    /// Starts to stream a long request, unless earlier requests or the attach are outstanding.
+    /// Starts to stream a long request, unless earlier requests are outstanding.
     pub(in crate::frontend) fn begin_set_watches(
         &mut self,
         id: ConnId,
@@ -33,7 +33,7 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) -> Result<(), Halt> {
-        if !self.connections[id].queue().is_empty() || self.connections[id].holds_requests() {
+        if !self.connections[id].queue().is_empty() || self.connections[id].holds(head.operation) {
             return self.halt(id, Pause::LongRequest);
         }
         self.count_received(id);

@@ -277,7 +277,7 @@ impl RequestQueue {
 
     /// Appends a read behind the newest write in flight.
     pub(in crate::frontend) fn pipeline(&mut self, read: ClientRequest<'_>, estimate: ReadEstimate) {
-        debug_assert!(self.has_writes() && read.kind() == Kind::Read);
+        debug_assert!(self.has_writes() && matches!(read.kind(), Kind::Read | Kind::Ping));
         self.estimates.replace(ReadEstimate::default(), estimate);
         self.push_started(Entry { request: read.into_owned(), wait: Wait::Pipelined(estimate) });
     }

@@ -227,7 +227,7 @@ impl Frontend {
         let has_lost_lease =
             end == ConnectionEnd::LeaseOver && stalled >= self.settings.lease.length(timeout_ms) / 2;
         match self.finding_of(end) {
-            Finding::Gone if stalled >= third => (Finding::Stalled, stalled),
+            Finding::Gone | Finding::Silent if stalled >= third => (Finding::Stalled, stalled),
             Finding::CutOff if has_lost_lease && stalled > Millis::ZERO => (Finding::Stalled, stalled),
             // The client was evicted for stopping in the middle of a request.
             Finding::Overloaded if end == ConnectionEnd::Throttled && now.since(heard) >= BACKLOG_MS => {
@@ -242,6 +242,7 @@ impl Frontend {
         match end {
             PeerClosed | SocketError => Finding::Gone,
             BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
+            TimedOut => Finding::Silent,
             Throttled => Finding::Overloaded,
             LeaseOver if self.settings.lease.is_drained() => Finding::Rebalanced,
             LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,

@@ -241,6 +241,8 @@ impl Frontend {
                 let connection = &mut self.connections[id];
                 let token = connection.token;
                 let received = connecting.received;
+                // The response may be lost, so a lower limit on this server must not shorten the timeout that the client relies on.
+                let timeout_ms = timeout_ms.max(row.timeout_ms.min(connecting.requested_ms));
                 connection.phase = Phase::Connecting(Box::new(connecting));
                 self.handshakes.push(Handshake::Attach {
                     connection: token,
@@ -330,10 +332,18 @@ impl Frontend {
         if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none())
             && connection.takes_early_response()
         {
-            connection.is_attaching = true;
-            self.ping_checks.has_attaching = true;
+            connection.accepted_at = Some(zxid);
             self.establish(token.id, owner, zxid, state, now);
             self.make_runnable(token.id);
+        }
+    }
+
+    /// Closes a connection whose accepted attach did not survive its term. The new leader does not know that this server has the client.
+    /// The inbox must be drained.
+    #[inline]
+    pub(in crate::frontend) fn close_if_attach_lost(&mut self, id: ConnId, state: &State) {
+        if self.connections[id].accepted_at.is_some_and(|zxid| state.last_zxid() >= zxid.next_epoch()) {
+            self.close(id, ConnectionEnd::AttachLost);
         }
     }
 
@@ -352,10 +362,9 @@ impl Frontend {
         let id = token.id;
         // The client may have disconnected in the meantime. Its session then waits for a reconnect.
         if !self.connections.is_open(token) {
-            self.heartbeats.detach(session, generation);
             return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
-        if std::mem::take(&mut self.connections[id].is_attaching) {
+        if self.connections[id].accepted_at.take().is_some() {
             debug_assert_eq!(
                 self.connections[id].generation, generation,
                 "an attach increments the generation"
@@ -402,6 +411,7 @@ impl Frontend {
         connection.generation = generation;
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
+        connection.activity.renewed = connecting.received;
         // The leader dates the session's creation by its own clock, and this server's reports later by the latency of the link.
         // So the first silence must start with a report too.
         self.heartbeats.touch(connection, now);
@@ -428,6 +438,7 @@ impl Frontend {
         }
         .encode(connection.output.bytes());
         connection.output.skip_translation();
+        self.renew_session(id, now);
         self.welcome_proxy(id, start, state);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);

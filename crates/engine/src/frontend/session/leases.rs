@@ -2,6 +2,9 @@
 //!
 //! No request is taken from a connection whose lease has expired. The connection stays open while its client can be
 //! expected to wait, and continues if the lease is renewed.
+//!
+//! Nor is one taken a whole timeout after the previous one, because the leader may have decided the expiry (invariant 8e). The client must
+//! reconnect, and the log then orders its attach against that expiry.
 
 use ostler_types::time::{Millis, MonoTime};
 
@@ -12,6 +15,8 @@ use crate::lease::LeaseState;
 
 /// Interval between checks of all connections while some leases may have expired.
 const CHECK_INTERVAL_MS: Millis = Millis(10);
+/// The leader's clock may gain one part in this many on the clock of this server.
+const CLOCK_TOLERANCE: u64 = 128;
 
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct LeaseChecks {
@@ -21,10 +26,25 @@ pub(in crate::frontend) struct LeaseChecks {
 }
 
 impl Frontend {
-    /// Whether requests may be taken from this connection.
+    /// Returns whether requests may be taken from this connection. If so, its session lasts for a timeout from its last heartbeat.
     #[inline]
-    pub(in crate::frontend) fn lease_holds(&self, id: ConnId, now: MonoTime) -> bool {
-        self.lease_state(id, now) == LeaseState::Valid
+    pub(in crate::frontend) fn renew_session(&mut self, id: ConnId, now: MonoTime) -> bool {
+        let is_valid = self.lease_state(id, now) == LeaseState::Valid && !self.has_timed_out(id, now);
+        if is_valid {
+            self.connections[id].activity.renew();
+        }
+        is_valid
+    }
+
+    #[inline]
+    fn has_timed_out(&self, id: ConnId, now: MonoTime) -> bool {
+        let connection = &self.connections[id];
+        let timeout = Millis::from(connection.timeout_ms);
+        let deadline = connection.activity.renewed + (timeout - timeout / CLOCK_TOLERANCE);
+        // A single server counts no silence that its frontends have not reported, so its connections survive a stall.
+        now >= deadline
+            && connection.has_replicated_session()
+            && (!self.settings.lease.is_alone() || self.heartbeats.reported_through() >= deadline)
     }
 
     /// Closes a connection that cannot wait for a renewal any longer. Returns whether it did.
@@ -36,16 +56,20 @@ impl Frontend {
         has_ended
     }
 
-    /// Pauses or closes a connection that has input, unless its lease is valid.
+    /// Pauses or closes a connection that has input, unless its requests may be taken.
     #[inline]
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
+        if self.renew_session(id, now) {
+            return;
+        }
         match self.lease_state(id, now) {
+            LeaseState::Valid => self.close(id, ConnectionEnd::TimedOut),
             LeaseState::Suspended if self.wants_read(id) => {
                 self.pause(id, Pause::Lease);
                 self.lease_checks.has_paused = true;
             }
             LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
-            LeaseState::Valid | LeaseState::Suspended => {}
+            LeaseState::Suspended => {}
         }
     }
 

@@ -38,6 +38,7 @@ impl Connection {
     pub(in crate::frontend) fn lacks_quorum_for(&self, operation: Operation) -> bool {
         self.is_read_only
             && match operation.kind() {
+                Kind::Ping => false,
                 Kind::Close => !is_read_only_id(self.session),
                 kind => kind == Kind::Write || operation.is(OpCode::Sync) || self.is_linearizable,
             }

@@ -58,7 +58,7 @@ fn a_client_that_is_silent_after_its_handshake_is_reported_once() {
 }
 
 #[test]
-fn the_end_of_a_connection_is_reported_once_and_not_before_its_last_heartbeat() {
+fn the_last_heartbeat_of_a_connection_is_reported_after_its_end() {
     for is_closed_here in [false, true] {
         let (mut frontend, _, id) = with_session();
         let (heard, due) = (START + Millis(10), START + Millis(100));
@@ -70,7 +70,6 @@ fn the_end_of_a_connection_is_reported_once_and_not_before_its_last_heartbeat() 
         assert!(frontend.take_requests(heard, heard).is_none());
         let report = frontend.take_requests(due, due).unwrap();
         assert_eq!(report.touches, [(S, heard)]);
-        assert!(matches!(report.detached[..], [(S, _)]));
     }
 }
 

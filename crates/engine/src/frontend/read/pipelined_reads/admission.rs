@@ -35,7 +35,7 @@ impl Frontend {
         let connection = &self.connections[id];
         let newest = connection.queue().newest_write()?;
         // The old versions for a pin take memory that no limit can reclaim until the read is served.
-        if request.kind() != Kind::Read
+        if !matches!(request.kind(), Kind::Read | Kind::Ping)
             || matches!(request.body, Body::Long(_))
             || matches!(newest, OpCode::Reconfig | OpCode::CloseSession)
             || !self.settings.admission.growth_allowed()
@@ -92,7 +92,9 @@ impl Frontend {
             | OpCode::MultiRead => {
                 return self.estimate_reads(request.reads(self.settings.limits), view);
             }
-            OpCode::Sync | OpCode::CheckWatches | OpCode::RemoveWatches => (RESULT_BYTES + body.len(), false),
+            OpCode::Ping | OpCode::Sync | OpCode::CheckWatches | OpCode::RemoveWatches => {
+                (RESULT_BYTES + body.len(), false)
+            }
             _ if is_virtual(&Request::path_of(op, body)?) => return None,
             OpCode::AddWatch => (RESULT_BYTES, true),
             OpCode::GetAcl => (DETAIL_BYTES, false),

@@ -80,7 +80,6 @@ fn no_requests() -> FrontendRequests {
         commands: Default::default(),
         handshakes: Vec::new(),
         touches: Vec::new(),
-        detached: vec![],
         heard_through: clock::now(),
         barrier: None,
         installs: 0,

@@ -86,6 +86,7 @@ impl Relay {
         let mut taken = self.link.reply_left.min(input.len());
         self.link.reply_left -= taken;
         self.emit(&input[..taken]);
+        self.emit_pings(Zxid::ZERO);
         let mut scanned = taken.max(self.link.scanned);
         while let Some((header, len)) = head(&input[scanned..])? {
             let Some(frame) = input[scanned..].get(..len) else { break };
@@ -217,35 +218,37 @@ impl Relay {
         frame: &[u8],
         now: MonoTime,
     ) -> Result<(), CloseReason> {
-        // It must not pass for the reply to a ping that has not reached the server.
-        let is_unsolicited = header.xid == Xid::PING && header.zxid == UNSOLICITED_ZXID;
-        let xid = if !is_unsolicited {
-            self.requests.overtaking_answered(header.xid, header.err == 0).ok_or(CloseReason::BadReply)?
-        } else if self.needs_unsolicited_ping(now) {
-            Xid::PING
-        } else {
-            return Ok(());
-        };
-        if is_unsolicited || header.xid == Xid::PING && !self.link.is_serving() {
-            // The server may be ahead of the events that the replay has delivered.
-            let mut reply = Vec::new();
-            ReplyWriter::begin(&mut reply, xid, self.position, None);
-            self.emit(&reply);
-            let give_up_at = now + self.session_timeout() * 2 / 3;
-            self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
-        } else {
-            self.advance_position(header.zxid);
-            self.emit_reply(frame, xid);
+        match header.xid {
+            // Servers of release 0.5 send these without a request.
+            Xid::PING if header.zxid == UNSOLICITED_ZXID => {}
+            Xid::PING => {
+                self.requests.ping_answered(self.is_ostler_client()).ok_or(CloseReason::BadReply)?;
+                // During a move, the server may be ahead of the events that the replay has delivered.
+                if self.link.is_serving() {
+                    self.advance_position(header.zxid);
+                } else if self.requests.due_pings > 0 {
+                    let give_up_at = now + self.session_timeout() * 2 / 3;
+                    self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
+                }
+                self.emit_pings(self.position.min(header.zxid));
+            }
+            xid => {
+                let xid = self.requests.login_answered(xid, header.err == 0).ok_or(CloseReason::BadReply)?;
+                self.advance_position(header.zxid);
+                self.emit_reply(frame, xid);
+            }
         }
         Ok(())
     }
 
-    /// Whether a server would send a direct client such a reply now.
-    fn needs_unsolicited_ping(&self, now: MonoTime) -> bool {
-        self.requests.has_unanswered()
-            && self.output.is_empty()
-            && now.since(self.client_told) >= self.session_timeout() / 2
-            && !self.is_ostler_client()
+    /// Passes on the ping replies that are due, unless a reply is incomplete.
+    fn emit_pings(&mut self, zxid: Zxid) {
+        if self.requests.due_pings > 0 && self.link.reply_left == 0 {
+            let mut reply = Vec::new();
+            ReplyWriter::begin(&mut reply, Xid::PING, zxid, None);
+            let replies = reply.repeat(std::mem::take(&mut self.requests.due_pings));
+            self.emit(&replies);
+        }
     }
 
     /// Passes on the reply to the oldest request in flight.
@@ -255,6 +258,7 @@ impl Relay {
         (self.attempts.without_reply, self.link.oldest_since) = (0, self.link.heard);
         self.advance_position(zxid);
         self.emit_reply(frame, request.client_xid);
+        self.emit_pings(zxid.max(Zxid::ZERO));
     }
 
     fn emit_reply(&mut self, frame: &[u8], xid: Xid) {

@@ -51,6 +51,9 @@ pub(super) struct Pending {
     pub(super) tracks_members: bool,
     #[serde(default)]
     pub(super) is_multi: bool,
+    /// Number of ping replies that have overtaken it, and that the client must get directly after its reply.
+    #[serde(default)]
+    pings: usize,
 }
 
 impl Pending {
@@ -79,6 +82,7 @@ impl Pending {
             blocks_writes: !is_pinnable || len - LENGTH_BYTES > max_frame,
             tracks_members: op == Some(GetData) && config_znode::is_tracking(body),
             is_multi: op == Some(Multi),
+            pings: 0,
         }
     }
 }
@@ -97,7 +101,7 @@ fn longest_reply(op: Option<OpCode>, body: &[u8]) -> usize {
     }
 }
 
-/// A ping or authentication request, whose reply may overtake others.
+/// A ping or authentication request, whose reply may overtake others on the server connection.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct Overtaking {
     pub(super) client_xid: Xid,
@@ -132,6 +136,12 @@ pub(super) struct Requests {
     pub(super) answered_through: Zxid,
     last_number: i32,
     overtaking: VecDeque<Overtaking>,
+    /// The sum of `pings` of the requests.
+    #[serde(default)]
+    held_pings: usize,
+    /// Number of ping replies that are next for the client.
+    #[serde(default)]
+    pub(super) due_pings: usize,
     /// The auth requests that have succeeded, each once, oldest first.
     identities: Vec<Box<[u8]>>,
     identity_bytes: usize,
@@ -150,11 +160,6 @@ impl Requests {
     /// Whether any request is in flight.
     pub(super) fn is_waiting(&self) -> bool {
         self.sent > 0 || self.overtaking.iter().any(|request| request.is_sent)
-    }
-
-    /// Whether the client waits for a reply.
-    pub(super) fn has_unanswered(&self) -> bool {
-        !self.in_order.is_empty() || !self.overtaking.is_empty()
     }
 
     pub(super) fn knows_identities(&self) -> bool {
@@ -197,7 +202,7 @@ impl Requests {
 
     fn is_full(&self, allowance: usize) -> bool {
         // Overtaking requests are answered at once, so a working client has few.
-        self.in_order.len() >= scaled(MAX_REQUESTS)
+        self.in_order.len() + self.held_pings >= scaled(MAX_REQUESTS)
             || self.frames.len() >= allowance.min(queue_bytes())
             || self.overtaking.len() >= 16
     }
@@ -284,6 +289,8 @@ impl Requests {
     pub(super) fn answered(&mut self, zxid: Zxid) {
         let request = self.in_order.pop_front().expect("a request is in flight");
         self.sent -= 1;
+        self.held_pings -= request.pings;
+        self.due_pings += request.pings;
         self.in_doubt = self.in_doubt.saturating_sub(1);
         self.overtaking.iter_mut().for_each(|later| later.follows = later.follows.saturating_sub(1));
         self.sent_bytes -= request.len;
@@ -297,10 +304,26 @@ impl Requests {
         }
     }
 
-    /// Removes the overtaking request that a reply belongs to, and returns its client's xid.
-    pub(super) fn overtaking_answered(&mut self, xid: Xid, is_success: bool) -> Option<Xid> {
+    fn remove_overtaking(&mut self, xid: Xid) -> Option<Overtaking> {
         let index = self.overtaking.iter().position(|request| request.is_sent && request.xid == xid)?;
-        let Overtaking { client_xid, frame, .. } = self.overtaking.remove(index)?;
+        self.overtaking.remove(index)
+    }
+
+    /// Removes the oldest ping in flight, if there is one. Its reply is due after those to the earlier requests, unless it `may_overtake`.
+    pub(super) fn ping_answered(&mut self, may_overtake: bool) -> Option<()> {
+        match self.remove_overtaking(Xid::PING)?.follows.checked_sub(1).filter(|_| !may_overtake) {
+            Some(earlier) => {
+                self.in_order.get_mut(earlier)?.pings += 1;
+                self.held_pings += 1;
+            }
+            None => self.due_pings += 1,
+        }
+        Some(())
+    }
+
+    /// Removes the authentication request that a reply belongs to, and returns its client's xid.
+    pub(super) fn login_answered(&mut self, xid: Xid, is_success: bool) -> Option<Xid> {
+        let Overtaking { client_xid, frame, .. } = self.remove_overtaking(xid)?;
         if xid == Xid::AUTH && is_success && self.knows_identities() {
             self.identities.retain(|known| *known != frame);
             self.identities.push(frame);

@@ -134,6 +134,27 @@ fn a_ping_keeps_its_place_among_the_requests() {
 }
 
 #[test]
+fn a_ping_reply_keeps_its_place_even_behind_a_reply_that_passes_in_pieces() {
+    for data_bytes in [0, 100_000] {
+        let mut relay = established(NOW);
+        relay.set_allowance(0);
+        send(&mut relay, &[delete(), Request::WhoAmI, Request::Ping, Request::WhoAmI]);
+        let (xids, _) = forwarded(&mut relay);
+        let mut bytes = replies(&[Xid::PING, xids[0]]);
+        ReplyWriter::begin(&mut bytes, xids[1], Zxid(5), None).token(Some(&vec![0; data_bytes]));
+        bytes.extend(replies(&[xids[3]]));
+        bytes.chunks(1_000).for_each(|piece| relay.server_sent(piece, NOW));
+        let mut answered = Vec::new();
+        while let frame::Scan::Frame(payload) = frame::scan(relay.to_client(), usize::MAX) {
+            answered
+                .push(ostler_wire::ReplyHeader::decode(&relay.to_client()[payload.clone()]).unwrap().0.xid);
+            relay.wrote_to_client(payload.end, NOW);
+        }
+        assert_eq!(answered, [Xid(1), Xid(2), Xid::PING, Xid(4)]);
+    }
+}
+
+#[test]
 fn a_slow_ensemble_gets_more_time_for_an_attach() {
     for (opened, patience) in [(NOW, 1_000), (MonoTime(500), 1_500), (MonoTime(0), 2_000)] {
         let mut relay = established(opened);

@@ -68,16 +68,17 @@ fn no_request_is_repeated_after_a_refusal_or_a_gap_that_no_server_has_checked() 
 }
 
 #[test]
-fn a_client_gets_ping_replies_for_as_long_as_its_move_waits_for_the_attach() {
-    for sends_pings in [false, true] {
+fn only_the_pings_of_an_idle_client_are_answered_while_its_move_waits_for_the_attach() {
+    let busy = (vec![delete()], (vec![], Some(CloseReason::NoServer)));
+    for (requests, expected) in [(vec![], (vec![8, 16, 24, 32, 40], None)), busy] {
         let mut relay = established(NOW);
-        send(&mut relay, &[delete()]);
+        send(&mut relay, &requests);
         forwarded(&mut relay);
         reconnect(&mut relay, &welcome_with(2, EARLY));
         let mut told = Vec::new();
         for step in 1..=40 {
             let now = NOW + Millis(250) * step;
-            if sends_pings && step % 8 == 0 {
+            if step % 8 == 0 && relay.close_reason().is_none() {
                 send(&mut relay, &[Request::Ping]);
                 assert_eq!(forwarded(&mut relay).1.last(), Some(&OpCode::Ping));
                 relay.server_sent(&early_ping(UNSOLICITED_ZXID), now);
@@ -89,8 +90,7 @@ fn a_client_gets_ping_replies_for_as_long_as_its_move_waits_for_the_attach() {
             told.extend((!relay.to_client().is_empty()).then_some(step));
             relay.wrote_to_client(relay.to_client().len(), now);
         }
-        let expected = if sends_pings { vec![8, 16, 24, 32, 40] } else { vec![12, 24, 36] };
-        assert_eq!((told, relay.close_reason()), (expected, None));
+        assert_eq!((told, relay.close_reason()), expected);
     }
 }
 

@@ -26,6 +26,7 @@
 mod backlog;
 mod catch_up;
 mod commit_notice;
+mod disk_probe;
 mod election_timeout;
 mod entry;
 mod flow;
@@ -39,6 +40,7 @@ use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use backlog::Backlog;
 use catch_up::CatchUps;
+use disk_probe::DiskProbe;
 use election_timeout::ElectionTiming;
 use entry::from_raft;
 use flow::Flow;
@@ -226,6 +228,7 @@ pub struct Replicator {
     /// The last commit index that this node sent to the others as leader.
     broadcast_commit_index: u64,
     timing: ElectionTiming,
+    disk_probe: DiskProbe,
 }
 
 impl Settings {
@@ -292,6 +295,7 @@ impl Replicator {
             leaderless_term: 0,
             broadcast_commit_index: 0,
             timing: ElectionTiming::default(),
+            disk_probe: DiskProbe::default(),
         };
         replicator.set_election_timeout();
         Ok(replicator)
@@ -319,6 +323,7 @@ impl Replicator {
         self.catch_ups.tick();
         self.release();
         let counts_for_elections = self.timing.tick(self.settings.election_ticks);
+        self.postpone_election();
         if self.is_leader() {
             // The heartbeat interval stays the same when the election timeout is extended.
             if !counts_for_elections {
@@ -391,6 +396,7 @@ impl Replicator {
             return Ok(());
         }
         self.catch_ups.heard(&message);
+        self.disk_probe.received(&message, self.ticks());
         let last = self.node.raft.raft_log.last_index();
         // A heartbeat's commit index never exceeds the index that the follower has acknowledged.
         if message.get_msg_type() == MessageType::MsgHeartbeat
@@ -451,6 +457,7 @@ impl Replicator {
     /// Reports that a long message from `node` is arriving. Its heartbeats, or its responses to them, may be queued
     /// behind that message in the network.
     pub fn receiving(&mut self, node: NodeId) {
+        self.disk_probe.heard(node.0, self.ticks());
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Follower && raft.leader_id == node.0 {
             raft.election_elapsed = 0;
@@ -713,7 +720,7 @@ impl Replicator {
     pub fn poll(&mut self) -> Option<Output> {
         self.broadcast_commit();
         self.drive_catch_ups();
-        if !self.node.has_ready() && !self.can_apply_ahead() {
+        if !self.node.has_ready() && !self.can_apply_ahead() && !self.disk_probe.is_wanted() {
             return None;
         }
         self.shorten_probes(0);
@@ -728,7 +735,8 @@ impl Replicator {
         if is_new_vote {
             self.pending_vote_round = Some(number);
         }
-        let must_sync = ready.must_sync() || is_new_vote;
+        let is_probe = self.disk_probe.submit(number, self.ticks());
+        let must_sync = ready.must_sync() || is_new_vote || is_probe;
         if must_sync {
             self.timing.submitted(number);
         }
@@ -761,7 +769,7 @@ impl Replicator {
                 (*node == self.settings.node_id.0.to_be_bytes()).then_some((number, LogIndex(state.index)))
             })
             .collect();
-        let changed = (is_new_vote || ready.hs().is_some()).then_some(HardState {
+        let changed = (is_new_vote || is_probe || ready.hs().is_some()).then_some(HardState {
             term: now.term,
             vote: NodeId(now.vote),
             commit: now.commit,
@@ -845,6 +853,7 @@ impl Replicator {
         self.open_round.take_if(|round| *round <= number);
         self.overwrites.retain(|&(round, _)| round > number);
         self.timing.persisted(number);
+        self.disk_probe.persisted(number, self.ticks());
         self.backlog.persisted(number);
         self.flow.persisted();
         self.node.on_persist_ready(number);

@@ -302,3 +302,29 @@ fn an_unapplied_membership_change_prevents_another_and_a_campaign() {
     node.campaign();
     assert_eq!(node.node.raft.state, StateRole::Follower);
 }
+
+/// Returns the number of ticks for which an isolated node keeps its leader, if its disk has just become this slow.
+fn ticks_with_leader(node: &mut Replicator, fsync_ticks: u64) -> u64 {
+    let mut rounds = std::collections::VecDeque::new();
+    let has_none = |&tick: &u64| {
+        node.tick();
+        while let Some(output) = node.poll() {
+            rounds.push_back((output.number, tick + if output.must_sync { fsync_ticks } else { 0 }));
+        }
+        while let Some((round, _)) = rounds.pop_front_if(|(_, due)| *due <= tick) {
+            node.persisted(round);
+        }
+        node.leader().is_none()
+    };
+    (1..1_000).find(has_none).expect("it waits for ever")
+}
+
+#[test]
+fn a_silence_that_is_shorter_than_an_election_ends_no_term() {
+    for (fsync_ticks, expected) in [(0, 8..=16), (10, 42..=52), (40, 192..=202), (100, 192..=202)] {
+        for mut node in led_by_first(3) {
+            let ticks = ticks_with_leader(&mut node, fsync_ticks);
+            assert!(expected.contains(&ticks), "{}, fsyncs of {fsync_ticks}: {ticks}", node.node_id());
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Postpones an election that would take longer than the silence that causes it. All times are in ticks.
+//!
+//! An election needs at least three fsyncs in a row, and cannot be called off once a term has begun. An idle node does not know how
+//! long they take. So a voter that misses its leader, and a leader that misses its quorum, first time one write. They keep their roles
+//! until the silence has lasted as long as an election on such disks would.
+
+use std::collections::BTreeMap;
+
+use raft::eraftpb::{Message, MessageType};
+
+use crate::Replicator;
+
+/// The fsyncs of an election: two for the votes, one for the first entry, and two for a split vote.
+const ELECTION_FSYNCS: u64 = 5;
+/// The longest wait, in election timeouts. With the default timing that is 10 s, as in ZooKeeper's sample configuration.
+const MAX_TIMEOUTS: u64 = 25;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Write {
+    #[default]
+    None,
+    Wanted,
+    Submitted {
+        round: u64,
+        at: u64,
+    },
+    Done {
+        took: u64,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DiskProbe {
+    /// The last contact with each node.
+    heard: BTreeMap<u64, u64>,
+    write: Write,
+}
+
+impl DiskProbe {
+    pub(crate) fn heard(&mut self, node: u64, now: u64) {
+        self.heard.insert(node, now);
+    }
+
+    pub(crate) fn received(&mut self, message: &Message, now: u64) {
+        // Its sender does not hear the leader.
+        if message.get_msg_type() != MessageType::MsgRequestPreVote {
+            self.heard(message.from, now);
+        }
+    }
+
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.write == Write::Wanted
+    }
+
+    /// Returns whether this round must write something and sync it.
+    pub(crate) fn submit(&mut self, round: u64, now: u64) -> bool {
+        let is_wanted = self.is_wanted();
+        if is_wanted {
+            self.write = Write::Submitted { round, at: now };
+        }
+        is_wanted
+    }
+
+    pub(crate) fn persisted(&mut self, number: u64, now: u64) {
+        if let Write::Submitted { round, at } = self.write
+            && round <= number
+        {
+            self.write = Write::Done { took: now - at };
+        }
+    }
+}
+
+impl Replicator {
+    /// Starts a probe if one is due, and keeps the election timer from expiring while it is too early. Call before each tick of the library.
+    pub(crate) fn postpone_election(&mut self) {
+        let timeout = self.settings.election_ticks as u64;
+        let silence = self.last_contact().map_or(0, |at| self.ticks() - at);
+        let wait = match self.disk_probe.write {
+            _ if silence < (timeout + self.settings.heartbeat_ticks as u64).div_ceil(2) => {
+                self.disk_probe.write = Write::None;
+                return;
+            }
+            Write::None => {
+                self.disk_probe.write = Write::Wanted;
+                return;
+            }
+            Write::Wanted | Write::Submitted { .. } => u64::MAX,
+            Write::Done { took } => ELECTION_FSYNCS * took,
+        };
+        // The timer needs up to one more timeout afterwards. Below its minimum, the library also ignores other candidates.
+        if silence + timeout * self.election_tick() < wait.min(MAX_TIMEOUTS * timeout) {
+            let elapsed = &mut self.node.raft.election_elapsed;
+            *elapsed = self.settings.election_ticks.saturating_sub(2).min(*elapsed);
+        }
+    }
+
+    /// Returns the last contact of a voter with its leader, or of a leader with a quorum.
+    fn last_contact(&self) -> Option<u64> {
+        let leader = self.leader().filter(|_| self.node.raft.promotable())?;
+        let heard = |node| self.disk_probe.heard.get(&node).copied();
+        if !self.is_leader() {
+            return heard(leader.0);
+        }
+        let voters = self.node.raft.prs().conf().voters().ids();
+        let mut contacts: Vec<_> = voters
+            .iter()
+            .map(|node| if node == leader.0 { Some(self.ticks()) } else { heard(node) })
+            .collect();
+        contacts.sort_unstable();
+        contacts[(contacts.len() - 1) / 2]
+    }
+}

@@ -23,7 +23,7 @@
 //! | [`forwarding`] | 5, 6 | a client's writes, two servers, links, leaders |
 //! | [`boot`] | 5b | runs of one server, the sessions they create |
 //! | [`lease`] | 8a to 8d | a client, its server, the leader and its successor, time |
-//! | [`silence`] | 8e | a client, its server, leaders that alternate |
+//! | [`timeout`] | 5e, 8e | a client that pauses and resumes, two servers, slow commits, elections |
 //! | [`epoch`] | 10a | zxids on two servers, one of which restores a snapshot |
 //!
 //! `Rules` is a struct of switches. `Bounds` limits the number of faults of each kind. `Property` lists the properties
@@ -43,6 +43,6 @@ pub mod lagging_disk;
 pub mod lease;
 mod list;
 mod search;
-pub mod silence;
+pub mod timeout;
 
 pub use search::{Model, Report, Verdict, search};

@@ -5,4 +5,4 @@ mod epoch;
 mod forwarding;
 mod lagging_disk;
 mod lease;
-mod silence;
+mod timeout;

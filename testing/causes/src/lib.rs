@@ -389,8 +389,11 @@ impl Diagnosis {
 impl Connection {
     /// Returns the start and the end of the silence that led to the expiry. The client may have resumed just too late.
     fn silence(&self, proposed: Micros, now: Micros) -> (Micros, Micros) {
+        let has_ended_connection = matches!(self.server_closed, Some((_, ConnectionEnd::TimedOut)));
         self.gap
-            .filter(|_| proposed.saturating_sub(self.last_arrival) < self.timeout * 19 / 20)
+            .filter(|_| {
+                has_ended_connection || proposed.saturating_sub(self.last_arrival) < self.timeout * 19 / 20
+            })
             .unwrap_or((self.last_arrival, now))
     }
 }

@@ -14,7 +14,9 @@ use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 
 use ostler_types::{AuthId, SessionId, Xid, Zxid};
-use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, SetWatches, frame};
+use ostler_wire::{
+    ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, RequestHeader, SetWatches, frame,
+};
 
 use crate::faults::Trigger;
 use crate::promises::watches::{Kind, Table};
@@ -30,7 +32,7 @@ const PLAIN: usize = 3;
 /// Index of the client that is slow to reconnect.
 const SLOW: usize = 4;
 /// Offset of the body in a request frame.
-const BODY_AT: usize = frame::LENGTH_BYTES + ostler_wire::RequestHeader::BYTES;
+const BODY_AT: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
 /// Longest interval between two timer checks of a client.
 const POLL_US: Micros = 200_000;
 
@@ -112,6 +114,8 @@ pub(crate) struct Client {
     /// Tag of the latest request: counts connections, and requests on each.
     mark: RequestTag,
     pending: VecDeque<Sent>,
+    /// The xid and send time of every unanswered frame on the connection, including pings.
+    in_flight: VecDeque<(Xid, Micros)>,
     table: Table,
     is_rearming: bool,
     next_request: Micros,
@@ -164,6 +168,7 @@ impl Client {
             xid: 0,
             mark: RequestTag { client: number, connection: 0, number: 0 },
             pending: VecDeque::new(),
+            in_flight: VecDeque::new(),
             table: Table::default(),
             is_rearming: false,
             next_request: 0,
@@ -192,6 +197,16 @@ impl Client {
     /// Sets a lower bound for the session timeout.
     pub(crate) fn set_shortest_timeout(&mut self, timeout_ms: u32) {
         self.timeout_ms = self.timeout_ms.max(timeout_ms);
+    }
+
+    /// Sets the servers to which the client connects; all if empty.
+    pub(crate) fn restrict_to(&mut self, servers: &[usize]) {
+        self.servers = servers.to_vec();
+    }
+
+    /// Returns the time at which the session's timeout passes, unless the client sends something.
+    pub(crate) fn times_out_at(&self) -> Micros {
+        self.last_sent + self.timeout_us()
     }
 
     /// Returns the identities that the client has on every connection.
@@ -374,6 +389,7 @@ impl World {
         let state = &mut self.clients[client];
         state.link = Link::Asking { socket, since: self.now, timeout_ms };
         state.input.clear();
+        state.in_flight.clear();
         state.mark = RequestTag { connection: state.mark.connection + 1, number: 0, ..state.mark };
     }
 
@@ -476,8 +492,18 @@ impl World {
         self.send_bytes(client, frame);
     }
 
+    /// Sends pings in one piece.
+    pub(crate) fn send_pings(&mut self, client: usize, socket: usize, count: usize) {
+        let mut ping = Vec::new();
+        Request::Ping.encode(Xid::PING, &mut ping);
+        self.clients[client].in_flight.extend(std::iter::repeat_n((Xid::PING, self.now), count));
+        self.client_sends(socket, ping.repeat(count));
+    }
+
     fn send_bytes(&mut self, client: usize, frame: Vec<u8>) {
         let Link::Up { socket } = self.clients[client].link else { return };
+        let (header, _) = RequestHeader::decode(&frame[frame::LENGTH_BYTES..]).expect("a client's own bytes");
+        self.clients[client].in_flight.push_back((header.xid, self.now));
         self.client_sends(socket, frame);
         self.clients[client].last_sent = self.now;
     }
@@ -565,7 +591,7 @@ impl World {
             Ok(answer) => answer,
             Err(error) => return self.fail(format!("client {client} cannot read a handshake: {error}")),
         };
-        let Link::Asking { timeout_ms: asked_ms, .. } = self.clients[client].link else { return };
+        let Link::Asking { timeout_ms: asked_ms, since, .. } = self.clients[client].link else { return };
         if answer.is_expired() {
             return self.reported_expired(client);
         }
@@ -608,6 +634,8 @@ impl World {
             self.read_only_shown(client);
         } else {
             self.sockets[socket].session = answer.session;
+            let result = self.promises.timeout.answered(answer.session, since);
+            self.check(result);
             self.clients[client].misbehaviour.taken_over();
             if had.is_none() && last_zxid == 0 {
                 self.promises.session_ends.has_just_started(answer.session);

@@ -248,6 +248,7 @@ impl Checkers {
                 let timeout_ms = row.timeout_ms;
                 self.expiry.ended(*session, end.cause == EXPIRED, timeout_ms, now)?;
                 if end.cause == EXPIRED {
+                    self.timeout.expired(*session, timeout_ms, now)?;
                     let proposed = self.model.proposed(end.zxid);
                     self.diagnosis.expired.push((*session, usize::from(end.owner) - 1, proposed));
                 }

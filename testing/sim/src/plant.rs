@@ -216,6 +216,10 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::ObserversEditsCounted), Promise::Lines, Scenario::EditedLines),
     bug(Plant::Inside(Planted::RollbackIgnored), Promise::Lines, Scenario::EditedLines),
     bug(Plant::Inside(Planted::SoleVoterServes), Promise::Lines, Scenario::Growth),
+    bug(Plant::Inside(Planted::UnsolicitedPing), Promise::Fifo, Scenario::LateClients),
+    bug(Plant::Inside(Planted::PingOvertakes), Promise::Fifo, Scenario::Chaos),
+    bug(Plant::Inside(Planted::ElectionShortensTimeout), Promise::Timeout, Scenario::LateClients),
+    bug(Plant::Inside(Planted::LateRequestAnswered), Promise::Timeout, Scenario::LateClients),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.

@@ -47,6 +47,7 @@ pub(crate) mod secrets;
 pub(crate) mod sent_once;
 pub(crate) mod sequential;
 pub(crate) mod session_ends;
+pub(crate) mod timeout;
 pub(crate) mod unnoticed;
 pub(crate) mod view;
 pub(crate) mod votes;
@@ -124,6 +125,8 @@ promises! {
     Ephemerals = "ephemerals", "invariant 9, ZooKeeper: ephemeral nodes";
     /// No session expires before its client has been silent for its timeout, not counting stalls of the leader.
     Expiry = "expiry", "invariants 8c, 8d";
+    /// No session expires within its timeout of the sending of an answered request.
+    Timeout = "timeout", "invariant 8e";
     /// An ended session is not served, and a live session is never reported as ended.
     Ended = "ended", "invariants 6, 8b";
     /// Sessions end through a command that records the cause.
@@ -260,6 +263,7 @@ pub(crate) struct Checkers {
     pub(crate) sent_once: sent_once::SentOnce,
     pub(crate) sequential: sequential::Sequential,
     pub(crate) session_ends: session_ends::SessionEnds,
+    pub(crate) timeout: timeout::Timeout,
     pub(crate) unnoticed: unnoticed::Unnoticed,
     pub(crate) view: view::View,
     pub(crate) votes: votes::Votes,
@@ -301,6 +305,7 @@ impl Checkers {
             Promise::Watches => self.watches.checks,
             Promise::Ephemerals => self.ephemerals.checks,
             Promise::Expiry => self.expiry.checks,
+            Promise::Timeout => self.timeout.checks,
             Promise::Ended => self.expiry.ended_checks,
             Promise::SessionEnds => self.session_ends.checks,
             Promise::Moved => self.moved.checks,
@@ -449,7 +454,11 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
             options.servers == 1
         }
         // In these scenarios sessions outlast most client faults.
-        Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity
+        Promise::Expiry
+        | Promise::Timeout
+        | Promise::Ephemerals
+        | Promise::ClientExpiry
+        | Promise::Continuity
             if options.scenario == Scenario::SlowDisks =>
         {
             true
@@ -502,6 +511,7 @@ mod tests {
                 Promise::Available | Promise::Diagnosis => false,
                 Promise::Dates => !options.mix().has(Kind::WallJump),
                 Promise::Expiry
+                | Promise::Timeout
                 | Promise::Ephemerals
                 | Promise::ClientExpiry
                 | Promise::Continuity

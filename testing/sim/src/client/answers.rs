@@ -48,6 +48,13 @@ impl World {
             let zxid = if is_hidden { state.table.next_event(&checkers.model).unwrap_or(zxid) } else { zxid };
             return checkers.watches.event(client, &mut state.table, zxid, change, &checkers.model);
         }
+        // Some libraries match replies by position. Only authentication overtakes on ZooKeeper.
+        let next = state.in_flight.iter().position(|&(sent, _)| (sent == Xid::AUTH) == (xid == Xid::AUTH));
+        let next = next.and_then(|index| state.in_flight.remove(index));
+        checkers.fifo.answered(client, xid.0, next.map(|(xid, _)| xid.0))?;
+        if let (Some(session), Some((_, sent)), false) = (state.session(), next, state.is_read_only) {
+            checkers.timeout.answered(session, sent)?;
+        }
         if xid == Xid::SET_WATCHES {
             state.is_rearming = false;
             checkers.watches.returned(client, &mut state.table, zxid, &checkers.model)?;

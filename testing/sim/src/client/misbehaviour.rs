@@ -123,8 +123,10 @@ impl World {
         let timeout = self.clients[client].timeout_us();
         let now = self.now;
         if self.is_quiet || self.clients[client].is_closing() {
-        } else if self.wants_drill(Promise::Expiry) && timeout <= 4 * SECOND {
-            self.drilled.insert(Promise::Expiry, now);
+        } else if (self.wants_drill(Promise::Expiry) || self.wants_drill(Promise::Timeout))
+            && timeout <= 4 * SECOND
+        {
+            self.drilled.extend([(Promise::Expiry, now), (Promise::Timeout, now)]);
             // Long enough even if the leader is newly elected.
             return Some(self.vanish_for(client, timeout * 5 / 2));
         } else if self.wants_drill(Promise::Moved) && self.move_and_keep_connection(client, socket) {

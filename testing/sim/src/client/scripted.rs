@@ -21,10 +21,6 @@ impl Client {
             ..Client::new(number, random)
         }
     }
-
-    pub(crate) fn restrict_to(&mut self, servers: &[usize]) {
-        self.servers = servers.to_vec();
-    }
 }
 
 impl World {

@@ -1,9 +1,6 @@
 //! Client faults: partitions, stalls, unread responses, crashes and reconnects. Programs count as clients, numbered
 //! after the others.
 
-use ostler_types::Xid;
-use ostler_wire::Request;
-
 use super::{Fault, SECOND};
 use crate::Micros;
 use crate::client::Client;
@@ -161,9 +158,7 @@ impl World {
         if is_over {
             return;
         }
-        let mut ping = Vec::new();
-        Request::Ping.encode(Xid::PING, &mut ping);
-        self.client_sends(socket, ping.repeat(FLOOD));
+        self.send_pings(client, socket, FLOOD);
         self.at(FLOOD_US, Event::Fault(Fault::Flood { client, socket }));
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod divergence;
 mod edits;
 mod growth;
 mod kind;
+mod lost_resume;
 mod maintenance;
 mod named;
 mod network;
@@ -22,6 +23,7 @@ mod trigger;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use kind::Kind;
+pub(crate) use processes::FASTEST_PPB;
 pub use scenario::{Mix, Scenario};
 pub use trigger::{Trigger, TriggeredFault};
 
@@ -69,6 +71,10 @@ pub(crate) enum Fault {
     CloseOld { socket: usize },
     /// Take the next step of a torn change.
     PollTornChange,
+    /// Keep the leader from committing the resume that is about to arrive.
+    StallResume { client: usize },
+    /// Remove all servers that know of that resume.
+    LoseResume { client: usize, leader: usize },
     /// End a drain.
     Undrain { server: usize },
     /// Give a server the lines of an edit.
@@ -203,6 +209,7 @@ impl Kind {
                 | MoveLeader
                 | EditLines
                 | Grow
+                | LostResume
         )
     }
 }
@@ -333,6 +340,8 @@ impl World {
             }
             Fault::EditFile { .. } if self.is_calm => {}
             Fault::EditFile { server, edit } => self.edit_file(server, self.faults.edits[edit].clone()),
+            Fault::StallResume { client } => self.stall_resume(client),
+            Fault::LoseResume { client, leader } => self.lose_resume(client, leader),
             Fault::PollTornChange => self.poll_torn_change(),
             Fault::Undrain { server } => self.send_to_core(server, CoreMessage::SetDrained(false)),
             Fault::Flood { client, socket } => self.flood(client, socket),
@@ -472,6 +481,7 @@ impl World {
             Kind::ClientVanish => self.inject_client_vanish(),
             Kind::ClientMove => self.inject_client_move(),
             Kind::Storm => self.inject_storm(),
+            Kind::LostResume => self.inject_lost_resume(),
             Kind::TornChange => self.inject_torn_change(),
             Kind::Drain => self.inject_drain(),
             Kind::MoveLeader => self.inject_move_leader(),

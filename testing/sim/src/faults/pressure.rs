@@ -80,6 +80,7 @@ impl Kind {
                 | Kind::Partition
                 | Kind::HandOver
                 | Kind::TornChange
+                | Kind::LostResume
                 | Kind::MoveLeader
                 | Kind::EditLines
         )

@@ -7,7 +7,7 @@ use crate::world::{Event, World};
 
 /// Maximum injected clock drift, in parts per billion. Leader and client measure the session timeout on different
 /// clocks.
-const FASTEST_PPB: u64 = 2_000_000;
+pub(crate) const FASTEST_PPB: u64 = 2_000_000;
 
 impl World {
     pub(super) fn inject_crash(&mut self) -> bool {

@@ -68,6 +68,8 @@ named! {
         EditedLines = "edited-lines",
         /// A standalone server grows into an ensemble, whose other hosts may have run standalone too.
         Growth = "growth",
+        /// Clients return around their timeout, while disks stall and the servers that have answered them fail.
+        LateClients = "late-clients",
     }
 }
 
@@ -277,6 +279,9 @@ const GROWTH: &[(Kind, u32)] = &[
     (SlowDisk, 4),
 ];
 
+const LATE_CLIENTS: &[(Kind, u32)] =
+    &[(LostResume, 50), (ClientStall, 20), (StalledDisk, 15), (Isolate, 5), (Pause, 5), (Crash, 5)];
+
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {
     let mut weights = BTreeMap::new();
@@ -353,6 +358,7 @@ impl Scenario {
             Scenario::Maintenance => mix(MAINTENANCE, (SECOND / 4, 3 * SECOND), 20),
             Scenario::Backups => mix(BACKUPS, (SECOND / 4, 3 * SECOND), 30),
             Scenario::EditedLines => mix(EDITED_LINES, (SECOND / 2, 5 * SECOND), 15),
+            Scenario::LateClients => mix(LATE_CLIENTS, (SECOND, 6 * SECOND), 20),
             Scenario::Growth => mix(GROWTH, (SECOND / 4, 3 * SECOND), 30),
         }
     }

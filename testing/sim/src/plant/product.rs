@@ -153,6 +153,14 @@ pub enum Planted {
     RollbackIgnored,
     /// A former standalone server serves before the other voters in its file have joined.
     SoleVoterServes,
+    /// A client whose request waits for its attach gets a ping reply that it has not asked for.
+    UnsolicitedPing,
+    /// The ping replies of every client overtake earlier replies.
+    PingOvertakes,
+    /// A new leader takes every session to have been silent for a third of its timeout, and waits for no lease.
+    ElectionShortensTimeout,
+    /// A request is answered although the expiry of its session may be in the log.
+    LateRequestAnswered,
 }
 
 /// A set of bugs in the product's code.

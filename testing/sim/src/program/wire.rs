@@ -225,6 +225,9 @@ impl World {
             wire.watches.is_read_only = answer.read_only == Some(true);
             self.sockets[wire.socket].session = answer.session;
             checkers.client_expiry.heard(answer.session, at);
+            if !wire.watches.is_read_only {
+                checkers.timeout.answered(answer.session, at)?;
+            }
             self.outcome.connections += 1;
             return Ok(());
         }
@@ -235,6 +238,9 @@ impl World {
             && let Some((_, at)) = wire.sent.remove(at)
         {
             checkers.client_expiry.heard(wire.session, at);
+            if !wire.watches.is_read_only {
+                checkers.timeout.answered(wire.session, at)?;
+            }
             self.outcome.answers += 1;
         }
         self.restoration_received(wire, header)

@@ -42,6 +42,24 @@ fn a_client_that_returns_just_in_time_keeps_its_session() {
 }
 
 #[test]
+fn a_client_that_wakes_while_its_expiry_waits_for_the_disk_gets_no_reply() {
+    for servers in [1, 3] {
+        run(servers, |run| {
+            let session = run.open(&[0], TIMEOUT);
+            run.freeze(session, TIMEOUT + 2 * SLACK);
+            run.servers().into_iter().for_each(|server| run.slow_disk(server, seconds(3), 2 * TIMEOUT));
+            run.wait(TIMEOUT + SLACK);
+            let socket = run.world.clients[session.client].socket().expect("it is connected");
+            run.world.send_pings(session.client, socket, 1);
+            run.wait(2 * SLACK);
+            assert!(run.is_alive(session));
+            run.time_until_expiry(session);
+            assert_eq!(run.world.promises.connections.closed.get("TimedOut"), Some(&1));
+        });
+    }
+}
+
+#[test]
 fn a_pause_of_all_servers_expires_no_waiting_session() {
     let pause = TIMEOUT * 5 / 2;
     for servers in [1, 3] {

@@ -20,18 +20,44 @@ fn a_leader_that_is_paused_for_longer_than_the_session_timeout_costs_no_session(
 }
 
 #[test]
-fn repeated_elections_do_not_keep_a_silent_session_alive() {
+fn a_resume_that_the_new_leader_has_not_heard_of_still_counts() {
+    let timeout = seconds(15);
     run(3, |run| {
-        let session = run.open(&run.servers(), TIMEOUT);
-        run.disconnect(session, 10 * TIMEOUT);
-        for _ in 0..6 {
-            let leader = run.leader();
-            run.isolate(leader, millis(1_500));
-            run.wait(millis(2_500));
-            assert_ne!(run.leader(), leader);
-        }
-        assert!(!run.is_alive(session));
+        let (leader, [stalled, unaware]) = (run.leader(), run.followers().try_into().unwrap());
+        let session = run.open(&[leader], timeout);
+        run.disconnect(session, millis(13_600));
+        run.wait(millis(13_500));
+        run.slow_disk(stalled, seconds(5), millis(500));
+        run.isolate(unaware, seconds(1));
+        run.time_until("the resume", |run| run.is_connected(session));
+        run.isolate(leader, 2 * timeout);
+        run.kill(stalled);
+        run.start(stalled);
+        let lasted = run.time_until_expiry(session);
+        assert!(run.reconnects(session) == 0 && lasted > timeout * 4 / 3, "{lasted:?}");
     });
+}
+
+#[test]
+fn a_short_silence_on_slow_disks_causes_no_election_and_no_disconnect() {
+    let faults: [fn(&mut Script); 2] = [
+        |run| run.pause(run.leader(), seconds(2)),
+        |run| run.servers().into_iter().for_each(|server| run.isolate(server, seconds(2))),
+    ];
+    for fault in faults {
+        run(3, |run| {
+            let sessions: Vec<_> =
+                run.servers().into_iter().map(|server| run.open(&[server], seconds(9))).collect();
+            let elected = run.world.promises.expiry.led_since();
+            run.servers().into_iter().for_each(|server| run.slow_disk(server, seconds(2), seconds(20)));
+            fault(run);
+            run.wait(seconds(20));
+            assert_eq!(run.world.promises.expiry.led_since(), elected);
+            assert!(
+                sessions.iter().all(|&session| run.is_connected(session) && run.reconnects(session) == 0)
+            );
+        });
+    }
 }
 
 #[test]
@@ -75,7 +101,8 @@ fn a_client_resumes_its_session_while_the_quorum_waits_for_a_slow_disk() {
         run(servers, |run| {
             let (leader, followers) = (run.leader(), run.followers());
             let (lost, left) = followers.split_at(followers.len() / 2);
-            let (moving, writing) = (run.open(&lost[..1], TIMEOUT), run.open(&[leader], TIMEOUT));
+            // No ping is answered while a write waits for the disk.
+            let [moving, writing] = [lost[0], leader].map(|server| run.open(&[server], seconds(15)));
             run.redirect(moving, &[if is_leader_target { leader } else { left[0] }]);
             run.slow_disk(if is_leader_slow { leader } else { left[0] }, seconds(3), seconds(5));
             lost.iter().for_each(|&server| run.kill(server));

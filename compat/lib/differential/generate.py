@@ -110,9 +110,7 @@ class Generator:
         if draw < 0.11:
             return self.quota()
         if draw < 0.19:
-            # No ping: it overtakes what waits (compatibility.md).
-            requests = [self.request() for _ in range(rng.randrange(2, 6))]
-            return [["pipeline", session, [request for request in requests if request[0] != "ping"]]]
+            return [["pipeline", session, [self.request() for _ in range(rng.randrange(2, 6))]]]
         return [["call", session, *self.request()]]
 
     # --- requests ---

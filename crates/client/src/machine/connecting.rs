@@ -101,7 +101,11 @@ impl<T: Caller> Machine<T> {
         // An abandoned session must be closed first.
         let abandoned = self.abandoned.as_ref().map(|abandoned| &abandoned.session);
         let known = abandoned.or(self.session.as_ref()).filter(|session| session.has_quorum);
-        let asked = self.rotation.spread(self.config.session_timeout, self.config.timeout_jitter);
+        let Config { session_timeout, timeout_jitter, .. } = self.config;
+        let drawn = self.rotation.spread(session_timeout, timeout_jitter);
+        let shortest = session_timeout.mul_f64(1.0 - timeout_jitter.clamp(0.0, 1.0));
+        // A resume never asks for less than the session has: if the response is lost, this client still relies on that.
+        let asked = known.map_or(drawn, |session| session.timeout.max(shortest));
         ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid_seen,

@@ -5,11 +5,25 @@ use std::time::Duration;
 use ostler_types::{CreateMode, ErrorCode, SessionId, Stat, Xid, Zxid};
 use ostler_wire::{OpCode, Request};
 
-use super::model::{Id, TIMEOUT, submission};
+use super::model::{Bench, Id, TIMEOUT, config, submission};
 use super::scripts::{SESSION, Script, read, stat, write};
 use crate::error::Error;
-use crate::machine::{Effect, Ephemeral, Recreated};
+use crate::machine::{Config, Effect, Ephemeral, Recreated};
 use crate::state::{EndCause, State};
+
+#[test]
+fn a_resumed_session_keeps_its_random_timeout() {
+    let mut bench = Bench::new(Config { timeout_jitter: 0.5, ..config(1) });
+    bench.settle();
+    let first = bench.machine.status.session.unwrap();
+    assert_ne!(first.timeout, TIMEOUT);
+
+    bench.cut();
+    bench.settle();
+
+    let resumed = bench.machine.status.session.unwrap();
+    assert_eq!((resumed.id, resumed.timeout), (first.id, first.timeout));
+}
 
 #[test]
 fn a_session_given_up_by_the_clock_is_closed_before_the_next_one_begins() {

@@ -121,14 +121,31 @@ pub struct Fence {
     session: Client,
     path: String,
     token: i64,
+    /// Whether the next holder's znode has the same path.
+    is_path_shared: bool,
     /// Whether this fence or a copy has noticed the loss.
     is_lost: Arc<AtomicBool>,
 }
 
 impl Fence {
     /// `session` must be pinned and own the znode at `path`.
-    pub(crate) fn new(session: Client, path: String, token: i64) -> Fence {
-        Fence { session, path, token, is_lost: Arc::default() }
+    fn new(session: Client, path: String, token: i64) -> Fence {
+        Fence { session, path, token, is_path_shared: false, is_lost: Arc::default() }
+    }
+
+    /// Like [`new`](Self::new), for a path that others may create once this znode is deleted.
+    pub(crate) fn at_shared_path(session: Client, path: String, token: i64) -> Fence {
+        Fence { is_path_shared: true, ..Fence::new(session, path, token) }
+    }
+
+    /// Fails unless the znode at the path is still the holder's. A multi can only check that there is one.
+    async fn verify(&self) -> Result<(), Error> {
+        match retried(|| self.session.exists(&self.path)).await {
+            Ok(Some(stat)) if stat.czxid.0 == self.token => Ok(()),
+            Ok(_) => Err(Lost::Deleted.into()),
+            Err(ostler_client::Error::SessionEnded(end)) => Err(Lost::SessionEnded(end).into()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Whether [`lost`](Self::lost) has returned, for this fence or a copy.
@@ -189,6 +206,9 @@ impl Fence {
 
     /// Starts a multi that is applied only if the lock is still held.
     ///
+    /// The fence of a [`Presence`](crate::Presence) is weaker: it can miss that its znode is deleted and created again
+    /// around the time of the commit, if its session lives on.
+    ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// use ostler_client::{CreateMode, Version};
@@ -244,11 +264,11 @@ impl Fence {
     async fn znode_gone(&self) -> Lost {
         loop {
             match retried(|| self.session.exists_and_watch(&self.path)).await {
-                Ok((Some(_), changed)) => {
+                Ok((Some(stat), changed)) if stat.czxid.0 == self.token => {
                     // The next iteration reads the new state.
                     let _ = changed.await;
                 }
-                Ok((None, _)) => return Lost::Deleted,
+                Ok(_) => return Lost::Deleted,
                 Err(ostler_client::Error::SessionEnded(end)) => return Lost::SessionEnded(end),
                 Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
@@ -381,6 +401,9 @@ impl<'a> FencedMulti<'a> {
     /// [`Multi::commit`]; its index counts the operations given here.
     pub async fn commit(self) -> Result<Vec<WriteResult>, Error> {
         use ostler_client::Error as ClientError;
+        if self.fence.is_path_shared {
+            self.fence.verify().await?;
+        }
         match self.multi.commit().await {
             // The first result is that of our own check.
             Ok(results) => Ok(results.into_iter().skip(1).collect()),

@@ -274,7 +274,7 @@ impl PresenceTask {
             Err(error) => return Err(error),
         };
         self.created = Created::By(token);
-        let fence = Fence::new(session.clone(), self.path.clone(), token);
+        let fence = Fence::at_shared_path(session.clone(), self.path.clone(), token);
         self.state.send_replace(Announced::Yes(fence.clone()));
         fence.while_held(self.update(session)).await.unwrap_or(Ok(()))
     }

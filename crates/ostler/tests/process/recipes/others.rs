@@ -139,6 +139,24 @@ fn a_presence_is_recreated_until_it_is_withdrawn() {
 }
 
 #[test]
+fn the_fence_of_a_presence_is_lost_although_a_rival_has_its_path() {
+    let server = server();
+    block_on(async {
+        let (client, rival) = (connect(&server, options()).await, connect(&server, options()).await);
+        let mut presence = Presence::new(&client, "/here", "");
+        let fence = presence.announced().await.unwrap();
+        fence.multi().create("/early", b"", CreateMode::Persistent).commit().await.unwrap();
+
+        presence.withdraw().await;
+        rival.create("/here", b"", CreateMode::Ephemeral).await.unwrap();
+
+        let late = fence.multi().create("/late", b"", CreateMode::Persistent).commit().await;
+        assert!(matches!(late, Err(Error::Lost(Lost::Deleted))), "{late:?}");
+        assert!(matches!(fence.lost().await, Lost::Deleted));
+    });
+}
+
+#[test]
 fn a_barrier_holds_back_and_a_double_barrier_gathers() {
     const MEMBERS: usize = 8;
     let server = server();

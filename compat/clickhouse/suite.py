@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from suites import Kit
 
 SUMMARY = "ClickHouse 26.11 with tables that live in ZooKeeper, and every form of its handshake"
+SERVER_SETTINGS = {"ostler.detectClickHouseRestarts": "true"}
 
 
 def prepare(kit: Kit) -> None:

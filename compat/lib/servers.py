@@ -213,14 +213,14 @@ class Server:
 class Ensemble:
     """Servers that replicate each other. Offers what `Server` offers; `kill` and `start` mean all of them."""
 
-    def __init__(self, kind, directory, count):
+    def __init__(self, kind, directory, count, more=None):
         self.directory = Path(directory)
         self.log_file = self.directory / "server.log"
         shutil.rmtree(self.directory, ignore_errors=True)
         self.directory.mkdir(parents=True)
         ports = free_ports(3 * count)
         self.ports = ports[:count]
-        members = dict(ENSEMBLE_SETTINGS)
+        members = ENSEMBLE_SETTINGS | (more or {})
         for index, port in enumerate(self.ports):
             quorum, election = ports[count + index], ports[2 * count + index]
             members[f"server.{index + 1}"] = f"127.0.0.1:{quorum}:{election}:participant;127.0.0.1:{port}"

@@ -6,6 +6,7 @@
     prepare(kit)      optional: install and build, before any server runs
     run(kit)          run the cases, return a list of `outcomes.Case`
     NEEDS_SERVER      optional, default True: start a server and its control port for this suite
+    SERVER_SETTINGS   optional: further settings of that server
     STARTS_PROXY      optional, default False: without NEEDS_SERVER, it starts `ostler proxy` itself if `kit.proxied`
     ONLY_BY_NAME      optional, default False: `compat/run` without names leaves it out
 """
@@ -147,7 +148,8 @@ def _run_with_server(module, kit, keep):
         return module.run(kit)
     directory = toolchain.WORK / "servers" / f"{kit.suite}.{kit.mode}"
     ensemble = kit.servers > 1
-    kit.server = Ensemble(kit.server_kind, directory, kit.servers) if ensemble else Server(kit.server_kind, directory)
+    more = getattr(module, "SERVER_SETTINGS", None)
+    kit.server = Ensemble(kit.server_kind, directory, kit.servers, more) if ensemble else Server(kit.server_kind, directory, more=more)
     killer = None
     try:
         kit.server.start()

@@ -224,6 +224,8 @@ pub struct SessionConfig {
     pub records: RecordsConfig,
     /// `ostler.migrationTrial`: whether sessions get passwords that ZooKeeper accepts.
     pub is_migration_trial: bool,
+    /// `ostler.detectClickHouseRestarts`.
+    pub detects_clickhouse_restarts: bool,
 }
 
 /// Retention of session records, and access to them.

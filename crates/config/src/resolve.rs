@@ -384,7 +384,15 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
     };
     let records = records(reader);
     let is_migration_trial = reader.switch("ostler.migrationTrial");
-    Some(SessionConfig { tick_ms: positive(tick), timeouts: timeouts?, expiry, records, is_migration_trial })
+    let detects_clickhouse_restarts = reader.switch("ostler.detectClickHouseRestarts");
+    Some(SessionConfig {
+        tick_ms: positive(tick),
+        timeouts: timeouts?,
+        expiry,
+        records,
+        is_migration_trial,
+        detects_clickhouse_restarts,
+    })
 }
 
 /// An invalid value is no error, because releases before 0.4.0 accept any.

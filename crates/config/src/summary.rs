@@ -56,7 +56,8 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     } = config;
     let mut all = listen_settings(listen);
     all.extend(data_settings(data));
-    let SessionConfig { tick_ms, timeouts, expiry, records, is_migration_trial } = sessions;
+    let SessionConfig { tick_ms, timeouts, expiry, records, is_migration_trial, detects_clickhouse_restarts } =
+        sessions;
     all.push(("tickTime", json!(tick_ms)));
     all.push(("minSessionTimeout", json!(timeouts.min_ms())));
     all.push(("maxSessionTimeout", json!(timeouts.max_ms())));
@@ -78,6 +79,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all.push(("4lw.commands.whitelist", json!(words)));
     all.push(("readonlymode.enabled", json!(read_only_mode)));
     all.push(("ostler.availabilityZone", json!(availability_zone)));
+    all.push(("ostler.detectClickHouseRestarts", json!(detects_clickhouse_restarts)));
     all.push(("ostler.leaderPriority", json!(priority)));
     all.push(("ostler.avoidBadLeader", json!(avoids_bad_leader)));
     all.push(("ostler.slowRequestTime", json!(slow_request.as_millis() as u64)));

@@ -158,6 +158,7 @@ impl Server {
             admission: Arc::new(Open),
             lease: lease.clone(),
             availability_zone: None,
+            detects_clickhouse_restarts: false,
             read_only_mode: false,
             recorder: recorder.clone(),
             audit: None,

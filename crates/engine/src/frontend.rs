@@ -111,6 +111,8 @@ pub struct FrontendSettings {
     pub takes_trace_mask: bool,
     /// The availability zone of this server, for ClickHouse Keeper clients that prefer nearby servers.
     pub availability_zone: Option<Box<str>>,
+    /// Whether a ClickHouse server that starts ends its previous sessions (`ostler.detectClickHouseRestarts`).
+    pub detects_clickhouse_restarts: bool,
     /// Whether clients that allow it get read-only sessions while there is no quorum (`readonlymode.enabled`).
     pub read_only_mode: bool,
     /// The flight recorder, which keeps the connection history for `/zookeeper/ostler/sessions`.

@@ -618,6 +618,7 @@ impl Server {
             admission: gate,
             lease,
             availability_zone: None,
+            detects_clickhouse_restarts: true,
             read_only_mode: true,
             recorder,
             audit: None,

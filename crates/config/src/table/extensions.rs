@@ -182,6 +182,13 @@ pub(super) const SETTINGS: &[Setting] = &[
          warns if the quorum depends on one [zone](../manual/zones.md).",
     ),
     honoured(
+        "ostler.detectClickHouseRestarts",
+        "false",
+        "true/false",
+        "Ends the disconnected sessions of a ClickHouse server as soon as it \
+         [restarts](../manual/clickhouse.md#restarts). No two ClickHouse servers may share a UUID.",
+    ),
+    honoured(
         "ostler.leaderPriority",
         "1",
         "number",

@@ -68,7 +68,8 @@ impl Frontend {
         if let (Some(Read::GetData { path, .. }), Ok(())) = (read, result)
             && path.starts_with(keeper::znodes::ROOT)
         {
-            self.connections[cx.id].keeper.observe_get_data(path, cx.state);
+            let detects_restarts = self.settings.detects_clickhouse_restarts;
+            self.connections[cx.id].keeper.observe_get_data(path, cx.state, detects_restarts);
         }
     }
 

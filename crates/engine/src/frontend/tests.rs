@@ -91,6 +91,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         admission: Arc::new(Open),
         lease,
         availability_zone: None,
+        detects_clickhouse_restarts: false,
         read_only_mode: false,
         recorder: Arc::default(),
         audit: None,

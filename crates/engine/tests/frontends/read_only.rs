@@ -61,6 +61,7 @@ pub fn frontend_on(
         admission: Arc::new(Open),
         lease,
         availability_zone: None,
+        detects_clickhouse_restarts: false,
         read_only_mode,
         recorder: Arc::default(),
         audit: None,

@@ -25,7 +25,12 @@ struct Client {
 const STARTED: Client = Client { name: NAME, seen: Zxid::ZERO, asks_size: true };
 
 fn world() -> World {
-    let mut world = World::with(&Options { feature_level: 2, ..Options::default() });
+    world_with(true)
+}
+
+fn world_with(detects_clickhouse_restarts: bool) -> World {
+    let mut world =
+        World::with(&Options { feature_level: 2, detects_clickhouse_restarts, ..Options::default() });
     let peer = world.connect(0, 40_000).peer;
     for path in ["/clickhouse", "/clickhouse/sessions", "/clickhouse/sessions/zookeeper"] {
         world.must(peer, &create(path, 0));
@@ -81,6 +86,15 @@ fn a_clickhouse_server_that_starts_again_finds_its_locks_free() {
         let causes: Vec<_> = world.ended.iter().map(|end| (end.session, end.cause)).collect();
         assert_eq!(causes, [(former.id, EndCause::Replaced)]);
     }
+}
+
+#[test]
+fn a_restart_ends_no_session_without_the_setting() {
+    let mut world = world_with(false);
+    let former = holder(&mut world, STARTED, true);
+    begin(&mut world, 1, STARTED);
+    world.advance(Millis(1_000));
+    assert!(world.exists("/lock") && world.has_session(&former));
 }
 
 #[test]

@@ -69,6 +69,7 @@ pub struct Options {
     /// The feature level that every server supports.
     pub feature_level: u32,
     pub enforce_quota: bool,
+    pub detects_clickhouse_restarts: bool,
 }
 
 impl Default for Options {
@@ -82,6 +83,7 @@ impl Default for Options {
             is_ensemble: false,
             feature_level: 1,
             enforce_quota: false,
+            detects_clickhouse_restarts: false,
         }
     }
 }
@@ -265,6 +267,7 @@ impl World {
                 admission: room.clone(),
                 lease: lease.clone(),
                 availability_zone: Some("north".into()),
+                detects_clickhouse_restarts: options.detects_clickhouse_restarts,
                 read_only_mode: false,
                 recorder: recorder.clone(),
                 audit: Some(audited.clone()),

@@ -50,6 +50,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared) -> Front
         migration: shared.migration.clone(),
         takes_trace_mask: config.words.allows(Word::Stmk),
         availability_zone: config.availability_zone.as_deref().map(Into::into),
+        detects_clickhouse_restarts: config.sessions.detects_clickhouse_restarts,
         read_only_mode: config.read_only_mode,
         recorder: shared.recorder.clone(),
         audit: shared.audit(),

@@ -82,10 +82,11 @@ impl KeeperClient {
     }
 
     /// Observes a successful getData.
-    pub(super) fn observe_get_data(&mut self, path: &str, state: &State) {
+    pub(super) fn observe_get_data(&mut self, path: &str, state: &State, detects_restarts: bool) {
         if path == FEATURE_FLAGS || path == API_VERSION {
             self.is_recognised = true;
-            self.introduction = znodes::has_writes(state).then_some(ProgramAnnouncement::Running);
+            self.introduction =
+                (detects_restarts && znodes::has_writes(state)).then_some(ProgramAnnouncement::Running);
         } else if path == MAX_REQUEST_SIZE && self.is_fresh && self.introduction.is_some() {
             // Releases that read this znode send their last seen zxid in each handshake, and it is zero only after a
             // restart. Older releases never send it.

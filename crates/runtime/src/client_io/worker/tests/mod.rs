@@ -188,6 +188,7 @@ impl Fixture {
             admission: resources(),
             lease: Arc::new(Lease::alone()),
             availability_zone: None,
+            detects_clickhouse_restarts: false,
             read_only_mode: false,
             recorder: Arc::default(),
             audit: None,

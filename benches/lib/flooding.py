@@ -51,7 +51,7 @@ def call(port: int, requests: Iterable[floods.Request]) -> list[float]:
             frame = floods.frames([request]) if request else handshake
             begun = time.perf_counter()
             connection.sendall(frame)
-            # A long command causes unsolicited ping replies.
+            # Release 0.5.0 sends unsolicited ping replies during a long command.
             while (reply := replies.read(int.from_bytes(replies.read(4), "big"))).startswith(floods.encode(PING_XID)):
                 pass
             times.append((time.perf_counter() - begun) * 1000)

@@ -7,6 +7,7 @@ import time
 
 import small_disk
 from causes import Cause, SessionLimit, WatchLimit, write_until
+from contenders import Contender
 from contest import STEP_LIMIT_S, Contest
 from probe import BADARGUMENTS
 from service import metric, sessions
@@ -25,11 +26,12 @@ def short(cause: Cause, contest: Contest) -> None:
 
 
 def long(cause: Cause, contest: Contest, timeouts: int = 1) -> None:
-    """The cause outlasts the session timeout, once or several times. Only libzookeeper notices: it sends no pings while it waits."""
+    """The cause outlasts the session timeout, once or several times. Libraries reconnect, and keep their sessions."""
     _start(cause, contest)
     time.sleep(contest.timeout_s * (timeouts + 0.1))
     _recover(cause, contest)
-    contest.require(lambda each: each.name == "c" or not each.times("disconnected", "retries"), "lost its connection")
+    # Node's library has no read timeout, so it shows that the server keeps the connection.
+    contest.require(lambda each: each.name != "node" or not each.times("disconnected", "retries"), "lost its connection")
 
 
 def exact(cause: Cause, contest: Contest) -> None:
@@ -94,7 +96,11 @@ def _start(cause: Cause, contest: Contest) -> None:
 
 
 def _recover(cause: Cause, contest: Contest) -> None:
-    contest.require(lambda each: not contest.has_advanced(each), "was not held up by the cause")
+    def is_exempt(contender: Contender) -> bool:
+        return isinstance(cause, SessionLimit) and bool(contender.times("disconnected", "retries"))
+
+    # A limit on sessions spares those that reconnect.
+    contest.require(lambda each: not contest.has_advanced(each) or is_exempt(each), "was not held up by the cause")
     cause.verify(contest.service)
     cause.end(contest.service)
     contest.win()

@@ -1,37 +1,37 @@
 //! Finds out whether the host of a silent TCP peer still answers (docs/reference/session-diagnosis.md, "Client or network").
 //!
-//! The kernel of a paused process still acknowledges segments. A probe enables TCP keepalive on the socket, and reads from
-//! the local kernel whether the keepalives, or the data in flight, are acknowledged.
+//! The kernel of a paused process still acknowledges segments. A probe reads from the local kernel whether those that are sent
+//! anyway are acknowledged: data in flight, and finally the FIN. It sends none of its own, because a gateway that has forgotten
+//! the connection would answer with a reset, whereas the client's next heartbeat restores its entry.
 
 use std::io;
 use std::os::fd::AsFd;
 
 use ostler_types::time::{Millis, MonoTime};
-use socket2::{SockRef, TcpKeepalive};
+use socket2::SockRef;
 
 use crate::tcp_table::Contact;
 
-/// The interval of the keepalives, which is the shortest that Linux allows, and of the samples.
+/// The interval of the samples while the connection is open.
 const INTERVAL: Millis = Millis(1_000);
-/// The time that a host has for its answer before each sample.
+/// The time that a host has for its answer.
 const ROUND_TRIP: Millis = Millis(300);
-/// The kernel closes a connection after this many unanswered keepalives. This is its maximum.
-const KEEPALIVES: u32 = 127;
-/// A probe ends well before that.
-const DURATION: Millis = Millis(100_000);
-/// A host is unreachable after this many unanswered transmissions. One may be lost by chance.
+/// The same for a FIN, whose acknowledgement a host may delay by 200 ms. A later one may mean that a link has returned.
+const FIN_ROUND_TRIP: Millis = Millis(500);
+/// The times of the samples after the close. Linux usually delays an acknowledgement by 40 ms.
+const AFTER_CLOSE: [Millis; 3] = [Millis(60), ROUND_TRIP, INTERVAL];
+/// A host is unreachable after this many unanswered retransmissions of data. One may be lost by chance.
 const UNANSWERED: u8 = 2;
 /// More unacknowledged bytes than this are a backlog, and not just an event on its way.
 const BACKLOG_BYTES: u32 = 4 << 10;
 
-/// The probing of one period of silence.
+/// The observation of one period of silence, and of the close that ends it.
 #[derive(Debug)]
 pub struct HostProbe {
     silent_since: MonoTime,
     started: MonoTime,
+    closed: Option<MonoTime>,
     due: MonoTime,
-    /// The socket's own settings, if it had keepalive enabled.
-    original: Option<TcpKeepalive>,
     samples: Samples,
 }
 
@@ -43,30 +43,48 @@ struct Samples {
     has_transfer: bool,
     /// The number of acknowledged bytes at the previous sample, if that found a backlog.
     backlog_from: Option<u64>,
+    /// Set if the previous sample found no backlog.
+    is_idle: bool,
 }
 
 impl HostProbe {
-    /// Keeps `probe` in step with the silence of the peer of `socket`: starts it, takes a sample that is due, or ends it and restores
-    /// the socket. Returns whether it has taken a sample.
+    /// Keeps `probe` in step with the silence of the peer of `socket`: starts it, takes a sample that is due, or ends it. After
+    /// the [close](Self::close), `silent_since` is ignored. Returns whether it has taken a sample.
     pub fn advance(
         probe: &mut Option<Box<HostProbe>>,
         socket: &impl AsFd,
         silent_since: Option<MonoTime>,
         now: MonoTime,
     ) -> bool {
-        let socket = SockRef::from(socket);
-        if let Some(mut ended) = probe.take_if(|probe| Some(probe.silent_since) != silent_since) {
-            ended.stop(&socket);
-        }
+        probe.take_if(|probe| probe.closed.is_none() && Some(probe.silent_since) != silent_since);
         match (probe.as_mut(), silent_since) {
-            (Some(probe), _) => return now >= probe.due && probe.sample(&socket, now),
-            (None, Some(since)) => *probe = Some(Box::new(HostProbe::start(&socket, since, now))),
+            (Some(probe), _) => {
+                return now >= probe.due && probe.add(contact(&SockRef::from(socket)).ok(), now);
+            }
+            (None, Some(since)) => *probe = Some(Box::new(HostProbe::new(since, now))),
             (None, None) => {}
         }
         false
     }
 
-    /// Ends the probe that another process may have left on an inherited socket, which has no keepalive of its own.
+    /// Notes that this side is closing the connection. Only the first call counts. The caller shuts down its output, and keeps the
+    /// socket while a sample is [due](Self::due).
+    pub fn close(&mut self, now: MonoTime) {
+        if self.closed.is_none() {
+            self.closed = Some(now);
+            self.schedule(now);
+        }
+    }
+
+    /// Ends the probe at the peer's FIN, which a lost heartbeat would have preceded, and returns the [result](Self::host_answers).
+    /// A reset does not count, since a gateway may have sent it.
+    pub fn peer_closed(mut self, now: MonoTime) -> Option<bool> {
+        let is_prompt = self.closed.is_none_or(|closed| now.since(closed) <= FIN_ROUND_TRIP);
+        self.samples.has_answered |= is_prompt && self.samples.is_idle;
+        self.host_answers()
+    }
+
+    /// Stops the keepalives with which release 0.5.0 may be probing an inherited socket.
     pub fn end_inherited(socket: &impl AsFd) {
         // An error means that the connection has closed.
         let _ = SockRef::from(socket).set_keepalive(false);
@@ -77,47 +95,44 @@ impl HostProbe {
         self.due
     }
 
-    /// Whether the host has answered throughout, or never. `None` if the samples do not decide.
+    /// Whether the host has answered everything, or nothing. `None` if the samples do not decide.
     pub fn host_answers(&self) -> Option<bool> {
         self.samples.host_answers()
     }
 
-    fn start(socket: &SockRef<'_>, silent_since: MonoTime, now: MonoTime) -> HostProbe {
-        let mut probe = HostProbe {
+    fn new(silent_since: MonoTime, now: MonoTime) -> HostProbe {
+        HostProbe {
             silent_since,
             started: now,
+            closed: None,
             due: now + ROUND_TRIP,
-            original: keepalive_of(socket),
             samples: Samples::default(),
+        }
+    }
+
+    fn add(&mut self, contact: Option<Contact>, now: MonoTime) -> bool {
+        let Some(contact) = contact else {
+            self.due = MonoTime::MAX;
+            return false;
         };
-        let interval = INTERVAL.to_duration();
-        // The first keepalive leaves when the idle time is set, and its successor is scheduled with the interval of that moment.
-        let enabled = socket
-            .set_tcp_keepalive(&TcpKeepalive::new().with_interval(interval).with_retries(KEEPALIVES))
-            .and_then(|()| socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(interval)));
-        if enabled.is_err() {
-            probe.stop(socket);
+        let elapsed = now.since(self.started);
+        match self.closed {
+            None => self.samples.add(contact, elapsed),
+            Some(closed) => self.samples.add_closed(contact, elapsed, now.since(closed)),
         }
-        probe
+        self.schedule(now);
+        true
     }
 
-    fn sample(&mut self, socket: &SockRef<'_>, now: MonoTime) -> bool {
-        let (elapsed, contact) = (now.since(self.started), contact(socket));
-        self.due = now + INTERVAL;
-        if contact.is_err() || elapsed >= DURATION {
-            self.stop(socket);
-        }
-        contact.map(|contact| self.samples.add(contact, elapsed)).is_ok()
-    }
-
-    fn stop(&mut self, socket: &SockRef<'_>) {
-        if std::mem::replace(&mut self.due, MonoTime::MAX) == MonoTime::MAX {
-            return;
-        }
-        // An error means that the connection has closed.
-        let _ = match &self.original {
-            Some(original) => socket.set_tcp_keepalive(original),
-            None => socket.set_keepalive(false),
+    fn schedule(&mut self, now: MonoTime) {
+        self.due = match self.closed {
+            None => now + INTERVAL,
+            Some(_) if self.samples.has_evidence() => MonoTime::MAX,
+            Some(closed) => AFTER_CLOSE
+                .into_iter()
+                .map(|delay| closed + delay)
+                .find(|&at| at > now)
+                .unwrap_or(MonoTime::MAX),
         };
     }
 }
@@ -128,26 +143,31 @@ impl Samples {
         let is_answering = contact.unanswered < UNANSWERED;
         let backlog_from = (contact.queued > BACKLOG_BYTES).then_some(contact.acked);
         let before = std::mem::replace(&mut self.backlog_from, backlog_from);
+        self.is_idle = backlog_from.is_none();
         // A backlog advances on a slow link, and stands still once a paused process has let its window close.
-        let is_standing = backlog_from.is_none() || backlog_from == before;
+        let is_standing = self.is_idle || backlog_from == before;
         self.has_transfer |= contact.since_data < elapsed || before.is_some() && backlog_from != before;
         self.has_answered |= is_answering && is_standing && contact.since_ack <= elapsed;
         self.was_unreachable |= !is_answering && contact.since_ack.min(elapsed) >= INTERVAL + ROUND_TRIP;
+    }
+
+    /// The FIN counts as a queued byte until it is acknowledged.
+    fn add_closed(&mut self, contact: Contact, elapsed: Millis, since_close: Millis) {
+        let Contact { unanswered, since_ack, since_data, queued, .. } = contact;
+        let is_prompt = since_close <= since_ack + FIN_ROUND_TRIP;
+        self.has_transfer |= (since_close..elapsed).contains(&since_data);
+        self.has_answered |= queued == 0 && since_ack <= elapsed && is_prompt && self.backlog_from.is_none();
+        self.was_unreachable |= unanswered > 0 && since_ack.min(since_close) >= INTERVAL;
+    }
+
+    fn has_evidence(self) -> bool {
+        self.has_answered || self.was_unreachable || self.has_transfer
     }
 
     fn host_answers(self) -> Option<bool> {
         // When a link returns, the host answers long before its TCP retransmits the heartbeat.
         (self.has_answered != self.was_unreachable && !self.has_transfer).then_some(self.has_answered)
     }
-}
-
-fn keepalive_of(socket: &SockRef<'_>) -> Option<TcpKeepalive> {
-    if !socket.keepalive().ok()? {
-        return None;
-    }
-    let (time, interval) = (socket.tcp_keepalive_time().ok()?, socket.tcp_keepalive_interval().ok()?);
-    let retries = socket.tcp_keepalive_retries().ok()?;
-    Some(TcpKeepalive::new().with_time(time).with_interval(interval).with_retries(retries))
 }
 
 #[cfg(target_os = "linux")]
@@ -165,9 +185,6 @@ fn contact(_: &SockRef<'_>) -> io::Result<Contact> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream};
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -223,33 +240,54 @@ mod tests {
         }
     }
 
+    const CLOSED: MonoTime = MonoTime(10_000);
+    const QUIET: Contact =
+        Contact { unanswered: 0, since_ack: Millis(9_000), since_data: Millis(9_000), acked: 0, queued: 0 };
+
+    fn closed_after(contact: Contact) -> HostProbe {
+        let mut probe = HostProbe::new(MonoTime::ZERO, MonoTime(5_000));
+        probe.add(Some(contact), MonoTime(9_000));
+        assert_eq!(probe.host_answers(), None);
+        probe.close(CLOSED);
+        probe
+    }
+
     #[test]
-    fn a_probe_restores_the_socket_when_the_silence_ends_and_before_the_kernel_would_close_it() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let own = TcpKeepalive::new().with_time(Duration::from_secs(70)).with_retries(5);
-        for (is_enabled, silent_since) in
-            [false, true].into_iter().flat_map(|it| [(it, None), (it, Some(MonoTime(1)))])
-        {
-            let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            let (socket, mut probe) = (SockRef::from(&stream), None);
-            if is_enabled {
-                socket.set_tcp_keepalive(&own).unwrap();
+    fn the_fin_decides_unless_it_is_acknowledged_late_or_follows_a_backlog() {
+        let cases = [
+            (0, 40, Some(true)),
+            (0, 450, Some(true)),
+            (0, 850, None),
+            (0, 60_000, Some(false)),
+            (80_000, 40, None),
+        ];
+        for (queued, delay_ms, expected) in cases {
+            let (mut probe, acked) = (closed_after(Contact { queued, ..QUIET }), CLOSED + Millis(delay_ms));
+            while probe.due() < MonoTime::MAX {
+                let now = probe.due();
+                let contact = match now >= acked {
+                    true => Contact { since_ack: now.since(acked), ..QUIET },
+                    false => Contact { unanswered: 1, queued: queued + 1, ..QUIET },
+                };
+                probe.add(Some(contact), now);
             }
-            let before = format!("{:?}", keepalive_of(&socket));
-            HostProbe::advance(&mut probe, &stream, Some(MonoTime(1)), MonoTime(10));
-            assert!(socket.keepalive().unwrap() && socket.tcp_keepalive_retries().unwrap() == KEEPALIVES);
-            HostProbe::advance(&mut probe, &stream, silent_since, MonoTime(10) + DURATION);
-            assert_eq!(
-                (socket.keepalive().unwrap(), format!("{:?}", keepalive_of(&socket))),
-                (is_enabled, before)
-            );
-            assert!(probe.is_none_or(|probe| probe.due() == MonoTime::MAX));
+            assert_eq!(probe.host_answers(), expected, "{queued} {delay_ms}");
+        }
+    }
+
+    #[test]
+    fn a_prompt_close_by_the_peer_is_an_answer() {
+        for (queued, delay_ms, expected) in [(0, 5, Some(true)), (0, 850, None), (80_000, 5, None)] {
+            let probe = closed_after(Contact { queued, ..QUIET });
+            assert_eq!(probe.peer_closed(CLOSED + Millis(delay_ms)), expected, "{queued} {delay_ms}");
         }
     }
 
     #[test]
     #[cfg(target_os = "linux")]
     fn the_kernel_reports_a_connection_of_each_family() {
+        use std::net::{TcpListener, TcpStream};
+
         // The last two fail without IPv6.
         for listener in
             ["127.0.0.1:0", "[::ffff:127.0.0.1]:0", "[::1]:0"].map(TcpListener::bind).iter().flatten()
@@ -262,7 +300,7 @@ mod tests {
             }
             let contact = contact(&SockRef::from(&stream)).unwrap();
             assert!(
-                contact.unanswered == 0 && contact.since_ack.max(contact.since_data) < DURATION,
+                contact.unanswered == 0 && contact.since_ack.max(contact.since_data) < Millis(100_000),
                 "{contact:?}"
             );
         }

@@ -1,4 +1,6 @@
 //! Keeps the results of the probes that tell a paused client from an unreachable one.
+//!
+//! Most results follow the expiry, because they depend on the close of the connection. They complete the evidence from the log.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,11 +9,11 @@ use std::sync::atomic::Ordering;
 use ostler_types::{Generation, SessionId};
 use ostler_wire::host_report::HostReport;
 
-use super::Recorder;
 use super::connection::Connection;
-use super::evidence::ProxyVerdict;
+use super::evidence::{Evidence, ProxyVerdict};
+use super::{Recorder, Records};
 
-/// The probes of the live sessions that are silent. They are not saved.
+/// The probes of the recorded sessions that are or were last silent. They are not saved.
 #[derive(Debug, Default)]
 pub(super) struct Hosts(BTreeMap<SessionId, Answers>);
 
@@ -39,6 +41,33 @@ impl Recorder {
         });
     }
 
+    /// Completes the evidence of an expiry with the verdict of the session's server.
+    pub fn adopt_verdict(&self, session: SessionId, generation: Generation, theirs: Evidence) {
+        self.records.lock().add_verdict(session, generation.0 as u32, theirs.proxy, theirs.host_answers);
+    }
+
+    /// Returns the evidence of an expiry, if it has a verdict about the host.
+    pub fn decided_evidence(&self, session: SessionId) -> Option<Evidence> {
+        let evidence = **self.records.lock().ended.get(&session)?.evidence.as_ref()?;
+        evidence.host_answers.map(|_| evidence)
+    }
+
+    /// Completes the evidence of an expiry with this server's probes.
+    pub(super) fn conclude_probes(&self, records: &mut Records, session: SessionId) {
+        let Some(ended) = records.ended.get(&session) else { return };
+        let (Some(&Evidence { proxy, .. }), Some(&last)) =
+            (ended.evidence.as_deref(), ended.history.0.last())
+        else {
+            return;
+        };
+        let (generation, host_answers) =
+            (Generation(ended.attached), records.hosts.answers(session, &last, proxy));
+        if records.add_verdict(session, last.generation, proxy, host_answers) {
+            records.assessed.push((session, generation));
+            self.has_assessed.store(true, Ordering::Relaxed);
+        }
+    }
+
     fn change_answers(
         &self,
         session: SessionId,
@@ -46,18 +75,47 @@ impl Recorder {
         change: impl FnOnce(&mut Answers, &Connection),
     ) {
         let records = &mut *self.records.lock();
-        let last = records.histories.get(&session).and_then(|history| history.0.last());
+        let ended = records.ended.get(&session).map(|ended| &ended.history);
+        let last = records.histories.get(&session).or(ended).and_then(|history| history.0.last());
         let is_silent =
             |last: &&Connection| last.generation == generation.0 as u32 && last.marks.finding().is_silence();
         let Some(connection) = last.filter(is_silent) else { return };
         let before = records.hosts.of(session, connection);
         let mut answers = before;
         change(&mut answers, connection);
-        if answers != before {
-            records.hosts.0.insert(session, answers);
+        if answers == before {
+            return;
+        }
+        records.hosts.0.insert(session, answers);
+        if ended.is_some() {
+            self.conclude_probes(records, session);
+        } else {
             records.assessed.push((session, generation));
             self.has_assessed.store(true, Ordering::Relaxed);
         }
+    }
+}
+
+impl Records {
+    /// Returns whether the evidence has lacked this verdict. `proxy` determines whose host it is about.
+    fn add_verdict(
+        &mut self,
+        session: SessionId,
+        generation: u32,
+        proxy: ProxyVerdict,
+        host_answers: Option<bool>,
+    ) -> bool {
+        let ended = self.ended.get_mut(&session).filter(|ended| ended.attached as u32 == generation);
+        let Some(evidence) = ended.and_then(|ended| ended.evidence.as_mut()) else { return false };
+        let is_missing = evidence.finding.is_silence() && evidence.host_answers.is_none();
+        let is_added = is_missing && evidence.proxy == proxy && host_answers.is_some();
+        if is_added {
+            evidence.host_answers = host_answers;
+            // A replay of the log would not restore it.
+            self.has_unsaved_findings = true;
+            self.changes += 1;
+        }
+        is_added
     }
 }
 

@@ -396,6 +396,7 @@ impl Recorder {
                 records.evict(&self.settings, None);
             }
         }
+        self.conclude_probes(records, session);
         peer
     }
 
@@ -444,7 +445,6 @@ impl Recorder {
 impl Records {
     fn add_ended(&mut self, session: SessionId, mut end: Ended) {
         self.proxies.forget(session);
-        self.hosts.forget(session);
         if let Some(history) = self.histories.remove(&session) {
             end.history = history;
         }
@@ -464,6 +464,7 @@ impl Records {
             while let Some(session) = past.pop_front_if(|session| self.ended[session].at_ms < oldest_ms) {
                 self.ended.remove(&session);
                 self.notes.remove(&session);
+                self.hosts.forget(session);
             }
         }
         while self.ended.len() > settings.ended {
@@ -471,6 +472,7 @@ impl Records {
             let Some(session) = fewer.pop_front() else { break };
             self.ended.remove(&session);
             self.notes.remove(&session);
+            self.hosts.forget(session);
         }
     }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ostler_diagnosis::{Circumstances, FullRecord, Life, List, Listed, PathMatch, State, merge};
+use ostler_diagnosis::{
+    Cause, Circumstances, FullRecord, Life, List, Listed, PathMatch, State, diagnose, merge,
+};
 use ostler_types::SessionId;
 use ostler_wire::changes::RECENT_DELETION_PREFIX;
 use serde::Deserialize;
@@ -18,6 +20,9 @@ use crate::http::{self, NoAnswer};
 
 /// Time for which an explanation waits for the search of the change history, which queues behind any other search.
 const DELETION_SEARCH: Duration = Duration::from_secs(5);
+/// The verdict about a silent client follows its expiry within this time.
+const VERDICT_MS: u64 = 1_500;
+const VERDICT_POLL_MS: u64 = 100;
 
 enum Way {
     /// The API of a server on this machine, which asks the other members and needs no quorum.
@@ -123,7 +128,25 @@ impl Source {
         answer.filter(|answer| answer.deletion.as_ref().is_some_and(is_request))
     }
 
+    /// Returns the records of a session. If it has just expired in silence, this waits for the verdict.
     pub(super) async fn life(&mut self, session: SessionId) -> Result<Option<(Life, Circumstances)>> {
+        let awaits_verdict = |(life, circumstances): &(Life, Circumstances)| {
+            circumstances.host_answers.is_none()
+                && life.end.as_ref().is_some_and(|end| life.now_ms.abs_diff(end.at_ms) < VERDICT_MS)
+                && diagnose(life).cause == Cause::ClientSilent
+        };
+        for _ in 0..VERDICT_MS / VERDICT_POLL_MS {
+            match self.current_life(session).await? {
+                Some(found) if awaits_verdict(&found) => {
+                    tokio::time::sleep(Duration::from_millis(VERDICT_POLL_MS)).await
+                }
+                found => return Ok(found),
+            }
+        }
+        self.current_life(session).await
+    }
+
+    async fn current_life(&mut self, session: SessionId) -> Result<Option<(Life, Circumstances)>> {
         match &mut self.way {
             Way::Local(server) => {
                 match get(server, &http::target(&format!("sessions/{session}"), &[]), &mut self.gaps).await {

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 pub(super) fn verdict(process: &str, host_answers: Option<bool>) -> String {
     match host_answers {
         Some(true) => format!(
-            "Its host kept answering, so the {process} process was paused or blocked: garbage collection, CPU starvation, a stop \
+            "Its host still answered, so the {process} process was paused or blocked: garbage collection, CPU starvation, a stop \
              signal, or a callback blocking its thread. Check the {process}'s log and CPU limit at that time. A load balancer or \
-             sidecar that terminates TCP answers too, and would hide a network fault behind it."
+             sidecar that terminates TCP answers too, and would hide a network fault behind it. A fault that ended just \
+             before the expiry also looks like a pause."
         ),
         Some(false) => format!(
             "Its host did not answer either, so the host or the network path was unreachable: a failed host or link, a suspended \

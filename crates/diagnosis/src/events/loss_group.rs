@@ -146,6 +146,12 @@ impl Journal {
 
     /// Adds lost sessions, which are sorted by zxid. Those that were added before are skipped.
     pub fn add_losses(&mut self, losses: &[LostSession]) {
+        self.add_losses_with(losses, |_, _| {});
+    }
+
+    /// Also calls `undecided` with the id and the group of each silent session that may still [get a verdict](Self::add_verdict).
+    #[doc(hidden)]
+    pub fn add_losses_with(&mut self, losses: &[LostSession], mut undecided: impl FnMut(&str, i64)) {
         for loss in losses {
             if loss.zxid <= self.lost_through {
                 continue;
@@ -156,9 +162,21 @@ impl Journal {
             let known = best.map(|group| group.first_zxid).and_then(|first_zxid| self.take_group(first_zxid));
             let mut group = known.unwrap_or_else(|| LossGroup::empty(loss));
             group.add(loss);
+            if loss.cause == Cause::ClientSilent && loss.host_answers.is_none() {
+                undecided(&loss.session, group.first_zxid);
+            }
             self.put_group(group);
         }
         self.trim();
+    }
+
+    /// Counts the verdict about a session that was added to `group` without one.
+    #[doc(hidden)]
+    pub fn add_verdict(&mut self, group: i64, host_answers: Option<bool>) {
+        if let Some(mut group) = self.take_group(group) {
+            group.verdicts.add(host_answers);
+            self.put_group(group);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! A finding is repeated until its session ends or reconnects. So lost frames and restarted servers need no special handling,
 //! and healthy sessions cost nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use ostler_recorder::SERVER_ENDED;
 use ostler_tree::{Session, Settings, State};
@@ -45,6 +45,8 @@ pub(super) struct SharedFindings {
     /// Whether the feature level allows evidence in the log.
     pub(super) is_logged: bool,
     own: BTreeMap<SessionId, Repeated>,
+    /// The sessions whose verdict about the host has followed their expiry, in the order in which they are due.
+    late: VecDeque<(SessionId, Repeated)>,
     /// The session at which the next frame starts, if the last one was full.
     resume_at: Option<SessionId>,
     has_inherited: bool,
@@ -73,10 +75,11 @@ impl Core {
             return;
         }
         self.findings.next_round = now + ROUND_MS;
-        let SharedFindings { all, own, is_logged, .. } = &mut self.findings;
+        let SharedFindings { all, own, late, is_logged, .. } = &mut self.findings;
         *is_logged =
             *is_logged || self.replica.state().read().settings().feature_level >= Settings::EXPIRY_EVIDENCE;
-        if !must_inherit && own.is_empty() && all.is_empty() && !self.replica.recorder().has_assessed() {
+        let is_empty = own.is_empty() && late.is_empty() && all.is_empty();
+        if !must_inherit && is_empty && !self.replica.recorder().has_assessed() {
             return;
         }
         let shared = self.replica.state().clone();
@@ -94,17 +97,38 @@ impl Core {
                 |row: &Session| row.generation == generation && row.server == self.replica.slot();
             if state.session(session).is_some_and(is_current) {
                 self.findings.repeat(session, generation);
+            } else if self.replica.recorder().decided_evidence(session).is_some() {
+                self.findings.late.push_front((session, Repeated { generation, due: now, times_sent: 0 }));
             }
         }
         let due = self.take_due_findings(&state, now);
         due.iter().for_each(|&found| self.findings.all.add(found, now));
         self.send_findings(due);
+        self.send_late_verdicts(now);
         if now >= self.findings.next_sweep {
             self.findings.next_sweep = now + REPEAT_MS;
             self.findings.all.drop_obsolete(&state, now);
             self.findings.own.retain(|&session, _| state.session(session).is_some());
             self.relay_findings(&state);
         }
+    }
+
+    /// They are repeated for servers that have not applied the expiry yet.
+    fn send_late_verdicts(&mut self, now: MonoTime) {
+        let mut frame = Vec::new();
+        for _ in 0..self.findings_per_frame() {
+            let late = &mut self.findings.late;
+            let Some((session, repeated)) = late.pop_front_if(|(_, repeated)| repeated.due <= now) else {
+                break;
+            };
+            let Some(evidence) = self.replica.recorder().decided_evidence(session) else { continue };
+            frame.push(SessionEvidence { session, generation: repeated.generation, evidence });
+            let times_sent = repeated.times_sent + 1;
+            if times_sent < QUICK_REPEATS {
+                late.push_back((session, Repeated { due: now + REPEAT_MS, times_sent, ..repeated }));
+            }
+        }
+        self.send_findings(frame);
     }
 
     /// A member that has not been linked since this server started may run an earlier release.
@@ -153,8 +177,13 @@ impl Core {
     /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
     pub(super) fn handle_findings(&mut self, all: Vec<SessionEvidence>, now: MonoTime) {
         let state = self.replica.state().read();
-        for found in all.into_iter().filter(|found| state.session(found.session).is_some()) {
-            self.findings.all.add(found, now);
+        for found in all {
+            match state.session(found.session) {
+                Some(_) => self.findings.all.add(found, now),
+                None => {
+                    self.replica.recorder().adopt_verdict(found.session, found.generation, found.evidence)
+                }
+            }
         }
     }
 

@@ -31,7 +31,7 @@ struct Case {
     subnet: usize,
     failure: Failure,
     is_proxied: bool,
-    /// Whether an event is sent to the client after its failure, so that data is in flight instead of keepalives.
+    /// Whether an event is sent to the client after its failure, so that data is in flight before the FIN.
     gets_event: bool,
     timeout_ms: u64,
 }
@@ -104,7 +104,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
-fn no_verdict_is_false_and_nearly_all_are_decided() {
+fn every_verdict_is_right_and_needs_no_keepalive() {
     if !isolated()
         .args("ip link add near type veth peer name far".split(' '))
         .output()
@@ -152,23 +152,27 @@ fn no_verdict_is_false_and_nearly_all_are_decided() {
     }
     assert!(shell("set /event changed"));
 
-    let mut decided = 0;
     for case in &cases {
         let explain = format!("session explain --json --data-dir {data} /{}", case.seed);
         let mut report = Value::Null;
-        wait_for("an expiry", || {
+        wait_for(&format!("the expiry and the verdict of {case:?}"), || {
+            // A gateway that has forgotten the connection would answer a keepalive with a reset.
+            let sockets =
+                text(&near.enter().args(["ss", "-Htno", "dst", "10.9.0.0/16"]).output().unwrap().stdout);
+            assert!(!sockets.contains("keepalive"), "{sockets}");
             report =
                 serde_json::from_slice(&near.ostler(&explain).output().unwrap().stdout).unwrap_or_default();
-            report["life"]["state"] == "ended"
+            report["life"]["state"] == "ended" && report["circumstances"]["host_answers"].is_boolean()
         });
-        let answers = report["circumstances"]["host_answers"].as_bool();
-        assert_ne!(answers, Some(case.failure != Failure::Stop), "{case:?}: {report}");
-        decided += usize::from(answers.is_some());
-        if answers.is_none() {
-            println!("undecided: {case:?}: {report}");
-        }
+        assert_eq!(
+            report["circumstances"]["host_answers"],
+            case.failure == Failure::Stop,
+            "{case:?}: {report}"
+        );
     }
-    println!("{decided} of {} decided", cases.len());
-    assert!(decided * 10 >= cases.len() * 9);
+    wait_for("the verdicts in the events", || {
+        let events = near.ostler(&format!("events --json --data-dir {data}")).output().unwrap().stdout;
+        text(&events).contains("process paused or blocked") && !text(&events).contains("undecided")
+    });
     server.stop();
 }

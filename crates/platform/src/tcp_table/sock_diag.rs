@@ -54,7 +54,7 @@ pub fn connections() -> io::Result<Vec<Connection>> {
     dump(&[TcpState::Established], WITH_INFO, connection)
 }
 
-/// Looks up one established connection.
+/// Looks up one connection, which may be closing.
 pub(crate) fn contact(local: SocketAddr, remote: SocketAddr) -> io::Result<Contact> {
     let (local, remote) = (canonical(local), canonical(remote));
     let (family, interface) = match remote {

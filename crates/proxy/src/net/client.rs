@@ -194,28 +194,43 @@ impl Client {
     }
 
     pub(super) fn deadline(&self) -> MonoTime {
-        self.drop_at.unwrap_or_else(|| {
-            let probe_at =
-                self.probe.as_ref().map(|probe| probe.due()).or(self.relay.silence().map(|(_, from)| from));
-            self.relay.deadline().min(probe_at.unwrap_or(MonoTime::MAX))
-        })
+        let probe_at =
+            self.probe.as_ref().map(|probe| probe.due()).or(self.relay.silence().map(|(_, from)| from));
+        self.drop_at.unwrap_or_else(|| self.relay.deadline()).min(probe_at.unwrap_or(MonoTime::MAX))
     }
 
-    /// Probes the host of a silent client, and queues the result for its server.
     fn probe_host(&mut self, cx: &mut Context, now: MonoTime) {
+        if let Some(probe) = self.probe.as_mut().filter(|_| self.drop_at.is_some()) {
+            probe.close(now);
+        }
         let silent_since = self.relay.silence().filter(|&(_, from)| now >= from).map(|(heard, _)| heard);
-        if self.probe.as_ref().map_or(silent_since.is_some(), |probe| now >= probe.due()) {
+        if self.probe.as_ref().is_some_and(|probe| now >= probe.due()) {
             // Otherwise the deadline stays overdue, and brings the client back.
             let Some(left) = cx.probes_left.checked_sub(1) else { return };
             cx.probes_left = left;
         }
         if let Some(socket) = &self.socket
             && HostProbe::advance(&mut self.probe, socket.stream(), silent_since, now)
-            && let (Some((key, _)), Some(probe)) = (&self.server, &self.probe)
-            && let Some(report) = self.relay.host_report(probe.host_answers())
-            && cx.servers.get(*key).is_some_and(Server::takes_host_reports)
+            && let Some(probe) = &self.probe
         {
-            cx.host_reports.entry(*key).or_default().insert(report.session, report);
+            self.report_host(probe.host_answers(), cx);
+        }
+    }
+
+    /// Ends the probe at the end of the client's input.
+    fn end_probe(&mut self, is_error: bool, cx: &mut Context, now: MonoTime) {
+        if let Some(probe) = self.probe.take().filter(|_| !is_error) {
+            self.report_host(probe.peer_closed(now), cx);
+        }
+    }
+
+    /// Queues a report for the session's server, which closes its connection at the expiry.
+    fn report_host(&self, host_answers: Option<bool>, cx: &mut Context) {
+        if let Some(&key) = self.server.as_ref().map(|(key, _)| key).or(self.tried.last())
+            && let Some(report) = self.relay.host_report(host_answers)
+            && cx.servers.get(key).is_some_and(Server::takes_host_reports)
+        {
+            cx.host_reports.entry(key).or_default().insert(report.session, report);
         }
     }
 
@@ -251,10 +266,10 @@ impl Client {
             self.update_server(cx, now);
             self.update_candidate(cx, now);
             self.report(cx, now);
-            self.probe_host(cx, now);
         } else {
-            self.discard_input(cx);
+            self.discard_input(cx, now);
         }
+        self.probe_host(cx, now);
         self.handle_exit(cx);
         self.write(now);
         let handshakes =
@@ -309,7 +324,8 @@ impl Client {
             }
             Input::Blocked => {}
             Input::Ended(None) if self.relay.is_four_letter_word() => self.has_input_ended = true,
-            Input::Ended(_) => {
+            Input::Ended(error) => {
+                self.end_probe(error.is_some(), cx, now);
                 self.socket = None;
                 self.relay.client_closed(now);
                 self.relay.close(CloseReason::ClientClosed);
@@ -317,10 +333,12 @@ impl Client {
         }
     }
 
-    fn discard_input(&mut self, cx: &mut Context) {
-        let mut has_ended = |socket: &mut Socket| matches!(socket.read(&mut cx.scratch), Input::Ended(_));
-        self.has_input_ended |= self.socket.as_mut().is_some_and(&mut has_ended);
-        if self.server.as_mut().is_some_and(|(_, socket)| has_ended(socket)) {
+    fn discard_input(&mut self, cx: &mut Context, now: MonoTime) {
+        if let Some(Input::Ended(error)) = self.socket.as_mut().map(|socket| socket.read(&mut cx.scratch)) {
+            self.has_input_ended = true;
+            self.end_probe(error.is_some(), cx, now);
+        }
+        if let Some(Input::Ended(_)) = self.server.as_mut().map(|(_, socket)| socket.read(&mut cx.scratch)) {
             self.disconnect(cx);
         }
     }

@@ -91,7 +91,7 @@ pub(super) struct Context {
     pub(super) settings: Settings,
     pub(super) servers: Servers,
     pub(super) handshakes: Handshakes,
-    /// The reports that precede the next poll of each server.
+    /// The reports that wait for the monitor of each server.
     pub(super) host_reports: BTreeMap<ServerKey, BTreeMap<SessionId, HostReport>>,
     /// Number of probes that may still advance in this iteration.
     pub(super) probes_left: usize,

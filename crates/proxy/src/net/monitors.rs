@@ -17,6 +17,8 @@ use crate::machine::{Health, MonitorAction, MonitorEnd, Server, ServerKey};
 struct Monitor {
     socket: Option<Socket>,
     unsent: Vec<u8>,
+    /// Whether this connection has had a status. Another release may accept a new one.
+    has_status: bool,
     /// The cause of the last failure.
     error: Option<io::Error>,
     logged: Option<Health>,
@@ -31,17 +33,16 @@ pub(super) struct Monitors(BTreeMap<ServerKey, Monitor>);
 impl Monitors {
     pub(super) fn tick(&mut self, cx: &mut Context, now: MonoTime) {
         for (key, action) in cx.servers.tick(now) {
-            let reports = cx.host_reports.remove(&key).unwrap_or_default();
             if action == MonitorAction::Close {
                 self.0.remove(&key);
                 continue;
             }
             let monitor = self.0.entry(key).or_default();
-            monitor.unsent = Vec::new();
-            // Another release may accept a new connection.
-            if action == MonitorAction::Poll {
-                reports.values().for_each(|report| report.encode(&mut monitor.unsent));
+            monitor.has_status = action == MonitorAction::Poll;
+            if !monitor.has_status {
+                monitor.unsent.clear();
             }
+            monitor.unsent.shrink_to_fit();
             monitor.unsent.extend_from_slice(STATUS_REQUEST);
             if action == MonitorAction::Open {
                 monitor.socket = None;
@@ -51,6 +52,12 @@ impl Monitors {
                 }
             }
             monitor.serve(key, cx, now);
+        }
+        for (key, reports) in std::mem::take(&mut cx.host_reports) {
+            if let Some(monitor) = self.0.get_mut(&key).filter(|monitor| monitor.has_status) {
+                reports.values().for_each(|report| report.encode(&mut monitor.unsent));
+                monitor.serve(key, cx, now);
+            }
         }
         for (key, server) in cx.servers.iter() {
             let monitor = self.0.entry(key).or_default();

@@ -149,3 +149,29 @@ fn a_probe_counts_for_the_process_that_fell_silent_and_ends_with_the_silence() {
         }
     }
 }
+
+#[test]
+fn a_verdict_completes_the_evidence_of_an_expiry_once_in_any_order() {
+    let evidence = Evidence { finding: Finding::Silent, ..Evidence::default() };
+    let end = Ended { cause: Some(EndCause::Expired), attached: 1, ..Ended::unknown(T0) };
+    let report = |recorder: &Recorder, answers| {
+        recorder.proxy_probed("10.0.0.7".parse().unwrap(), HostReport::new(SESSION, Generation(1), answers));
+    };
+    for first in 0..3 {
+        let own = failed(ClientKind::Proxied(None), Finding::Silent, &[HEALTHY], 0..0);
+        for step in first..first + 3 {
+            assert_eq!(own.decided_evidence(SESSION), None);
+            own.take_assessed();
+            match step % 3 {
+                0 => _ = own.ended(SESSION, end.clone().with_details(Some(evidence), Vec::new())),
+                1 => own.probed(SESSION, Generation(1), Some(true)),
+                _ => report(&own, Some(false)),
+            }
+        }
+        report(&own, Some(true));
+        assert_eq!(own.take_assessed(), [(SESSION, Generation(1))]);
+        let restarted = recorder(10);
+        restarted.load(&own.save(MonoTime(20_000))).unwrap();
+        assert_eq!(described(&restarted, 1).unwrap()["circumstances"]["host_answers"], false);
+    }
+}

@@ -620,6 +620,7 @@ impl Worker {
             let until = now + LAST_OUTPUT_MS;
             socket.close_by = Some(until);
             self.last_output.push_back((until, id));
+            self.probe_close(id, now);
         }
     }
 
@@ -638,6 +639,7 @@ impl Worker {
                 socket.readable = true;
                 self.unfinished.push(id);
             }
+            self.probe_close(id, now);
         }
     }
 
@@ -648,17 +650,19 @@ impl Worker {
             Ok(count) if count > 0 => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
-            Ok(_) | Err(_) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
+            Ok(_) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
+            Err(_) => self.drop_connection(id, ConnectionEnd::SocketError, now),
         }
     }
 
-    /// Drops closing connections whose deadline has passed.
+    /// Drops closing connections whose deadline has passed. One that is being probed is dropped after the last sample.
     fn drop_overdue(&mut self, now: MonoTime) {
         let due = |queue: &mut VecDeque<_>| queue.pop_front_if(|&mut (until, _)| until <= now);
         while let Some((until, id)) = due(&mut self.last_output).or_else(|| due(&mut self.lingering)) {
             // The slot may have been reused, or the output may have been written in time.
             if let Some(Some(socket)) = self.sockets.get(id.0 as usize)
                 && socket.close_by == Some(until)
+                && socket.probe.as_ref().is_none_or(|probe| probe.due() == MonoTime::MAX)
             {
                 self.drop_connection(id, ConnectionEnd::PeerClosed, now);
             }
@@ -666,7 +670,12 @@ impl Worker {
     }
 
     fn drop_connection(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
-        let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
+        let Some(mut socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
+        if let Some(probe) =
+            socket.probe.take().filter(|_| end == ConnectionEnd::PeerClosed && socket.read_closed)
+        {
+            self.frontend.probed(id, probe.peer_closed(now));
+        }
         self.count_closed();
         drop(socket);
         if let Some(closed) = self.frontend.remove(id, end, now) {

@@ -461,3 +461,20 @@ fn the_sessions_of_a_failed_proxy_are_a_group_of_their_own() {
         ]
     );
 }
+
+#[test]
+fn a_late_verdict_reaches_the_event_and_its_copies() {
+    let (mut world, mut copy, mut groups) = (World::default(), Journal::default(), Vec::new());
+    let losses =
+        [Some(false), None].map(|host_answers| LostSession { host_answers, ..world.loss("10.1.7.4") });
+    world.journal.add_losses_with(&losses, |_, group| groups.push(group));
+    copy.merge(world.journal.since(0));
+    let changes = world.journal.changes();
+    groups.into_iter().for_each(|group| world.journal.add_verdict(group, Some(true)));
+    copy.merge(world.journal.since(changes));
+    let summary = copy.losses().next().unwrap().group.summary;
+    assert!(
+        summary.ends_with("(process paused or blocked for 1, host or network unreachable for 1)."),
+        "{summary}"
+    );
+}

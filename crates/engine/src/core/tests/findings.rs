@@ -1,4 +1,4 @@
-use ostler_recorder::ProxyVerdict;
+use ostler_recorder::{Ended, ProxyVerdict};
 
 use super::*;
 use crate::evidence::SessionEvidence;
@@ -67,5 +67,26 @@ fn a_verdict_about_a_proxy_reaches_no_server_of_an_earlier_release() {
             findings.of_expiry((session, generation), slot, false, now)
         });
         assert_eq!([logged, received], [Evidence { proxy: expected, ..evidence }; 2], "{version}");
+    }
+}
+
+#[test]
+fn a_verdict_after_the_expiry_reaches_all_servers_even_if_they_lag() {
+    let mut world = World::new(3);
+    world.core(1).replicator.campaign();
+    world.pass(Millis(500));
+    let (session, generation, now) = (ostler_types::SessionId(7), ostler_types::Generation(1), world.now);
+    let evidence = Evidence { finding: Finding::Silent, ..Evidence::default() };
+    let end = Ended { attached: 1, ..Ended::unknown(0) }.with_details(Some(evidence), Vec::new());
+    let recorder = world.core(3).replica.recorder();
+    recorder.connected(session, generation, "10.0.0.7:1".parse().unwrap(), 6_000, &[], now);
+    recorder.assessed(session, generation, Finding::Silent, Millis::ZERO);
+    recorder.ended(session, end.clone());
+    recorder.probed(session, generation, Some(true));
+    for node in [1, 2] {
+        world.core(node).replica.recorder().ended(session, end.clone());
+        world.pass(Millis(1_500));
+        let decided = world.core(node).replica.recorder().decided_evidence(session);
+        assert_eq!(decided, Some(Evidence { host_answers: Some(true), ..evidence }), "{node}");
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ostler_diagnosis::events::{Client, Ephemeral, Listing, LostSession};
 use ostler_diagnosis::{Life, Listed};
+use ostler_engine::parse_session;
 use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_tree::Owner;
@@ -18,6 +19,8 @@ use crate::http::Context;
 
 /// Longest wait for another thread that is adding a large number of losses.
 const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which the verdict about a silent client is awaited. Its server has it about a second after the expiry.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of sessions handled per acquisition of a lock.
 const SESSIONS_PER_LOCK: usize = 250;
 /// A parent with more children is not listed.
@@ -36,6 +39,8 @@ pub(super) struct Recorded {
     /// The recorder's count of changes.
     changes: Option<u64>,
     newest: Option<SessionId>,
+    /// Silent sessions that were added without a verdict, with their groups and the time of that.
+    undecided: Vec<(SessionId, i64, Instant)>,
 }
 
 /// Whether this server writes the losses. That is the leader, or the lowest id if the leader's release keeps no history.
@@ -75,8 +80,18 @@ pub(super) fn record(context: &Context) -> bool {
     let mut losses: Vec<LostSession> =
         unexamined.filter_map(loss).take_while(|loss| loss.zxid() > through).collect();
     losses.sort_by_key(LostSession::zxid);
-    losses.chunks(SESSIONS_PER_LOCK).for_each(|part| shared.journal.lock().add_losses(part));
-    *recorded = Recorded { changes, newest: ended.last().copied() };
+    let (mut undecided, now) = (std::mem::take(&mut recorded.undecided), Instant::now());
+    for part in losses.chunks(SESSIONS_PER_LOCK) {
+        shared.journal.lock().add_losses_with(part, |session, group| {
+            undecided.extend(parse_session(session).map(|session| (session, group, now)));
+        });
+    }
+    undecided.retain(|&(session, group, added)| {
+        let Some(evidence) = recorder.decided_evidence(session) else { return now - added < VERDICT_TIMEOUT };
+        shared.journal.lock().add_verdict(group, evidence.host_answers);
+        false
+    });
+    *recorded = Recorded { changes, newest: ended.last().copied(), undecided };
     true
 }
 

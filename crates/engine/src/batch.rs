@@ -8,7 +8,8 @@ use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 
 use crate::command::{
-    AuthCache, CommandError, DecodedCommand, Fields, decode, session_taken_by, split_commands,
+    AuthCache, CommandError, DecodedCommand, Fields, decode, restores_high_counters, session_taken_by,
+    split_commands,
 };
 
 /// Versions of the batch layout. Readers keep every version ever written.
@@ -37,6 +38,7 @@ pub struct BatchBuilder {
     closed: VecDeque<(Vec<u8>, u32)>,
     appended: u64,
     is_urgent: bool,
+    restores_high_counters: bool,
     proposals: Proposals,
 }
 
@@ -87,11 +89,24 @@ impl BatchBuilder {
             }
             self.open.extend_from_slice(command);
             self.proposals.add(command.len());
+            self.restores_high_counters |= restores_high_counters(command);
             self.count += 1;
             self.appended += 1;
             rest = tail;
         }
         self.appended
+    }
+
+    /// Adds one encoded command in an entry before all others.
+    pub(crate) fn prepend(&mut self, command: &[u8]) {
+        self.closed.push_front(([&[0; BATCH_HEADER], command].concat(), 1));
+        self.proposals.add(command.len());
+        self.appended += 1;
+    }
+
+    /// Whether a command since the last [`take`](Self::take) restores a subtree with high counters.
+    pub(crate) fn restores_high_counters(&self) -> bool {
+        self.restores_high_counters
     }
 
     /// Discards all commands and size statistics, and keeps the proposal count.
@@ -134,7 +149,7 @@ impl BatchBuilder {
     /// wall time in Unix milliseconds, and with the witnessed time if it is given. The other entries stay, in order.
     pub fn take(&mut self, max_bytes: usize, time_ms: i64, witnessed_ms: Option<i64>) -> Vec<Bytes> {
         self.close();
-        self.is_urgent = false;
+        (self.is_urgent, self.restores_high_counters) = (false, false);
         let mut taken = Vec::new();
         let mut size = 0;
         while let Some((mut bytes, count)) = self.closed.pop_front() {

@@ -430,6 +430,12 @@ pub(crate) fn split_commands(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || bytes.split_off(..4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize))
 }
 
+/// Whether an encoded command restores a subtree with high counters. The version is the last field of its request.
+pub(crate) fn restores_high_counters(command: &[u8]) -> bool {
+    command.get(4) == Some(&kind::RESTORE_SUBTREE)
+        && command.ends_with(&ostler_wire::put_back::HIGH_COUNTERS.to_be_bytes())
+}
+
 /// Returns the session that an encoded command may take from its connection: by ending it, or by attaching it to another.
 pub(crate) fn session_taken_by(command: &[u8]) -> Option<SessionId> {
     match command.get(4..)? {

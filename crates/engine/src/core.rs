@@ -971,6 +971,7 @@ impl Core {
         }
         let stamp = self.log_time(now, wall_ms);
         let witnessed_ms = self.stamped(stamp, now);
+        self.bound_counters();
         let entries = self.batch.take(MAX_PROPOSAL_BYTES, stamp.time_ms, witnessed_ms);
         self.group_commit.proposed(&self.batch);
         match self.replicator.propose(entries) {

@@ -70,6 +70,11 @@ impl<T> Reader<T> {
     pub(crate) fn try_read_recursive(&self) -> Option<RwLockReadGuard<'_, T>> {
         self.lock.try_read_recursive()
     }
+
+    #[cfg(test)]
+    pub(crate) fn write(&self) -> parking_lot::RwLockWriteGuard<'_, T> {
+        self.lock.write()
+    }
 }
 
 /// A read lock and its turn, which are released in this order.

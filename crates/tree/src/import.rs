@@ -8,15 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use ostler_types::{
-    Acl, Generation, LogIndex, Perms, Sequence, SessionId, Slot, StoredStat, Term, Zxid, open_acl,
-};
+use ostler_types::{Acl, Generation, LogIndex, Perms, Sequence, SessionId, StoredStat, Term, Zxid, open_acl};
 
 use crate::acl::{self, AclId, AclList};
-use crate::command::MAX_BOOT;
 use crate::digest;
 use crate::quota::{QUOTA_ROOT, QuotaNode, STATS};
 use crate::session::{Lane, NextSecret, Session};
+use crate::session_ids::{free_boots, server_of};
 use crate::state::{MAX_BOOTSTRAP_ZXID, Position, State};
 use crate::tree::Tree;
 use crate::znodes::{Meta, Owner, PathCursor, ZnodeId};
@@ -275,6 +273,12 @@ impl Importer {
         self.state.tree.set_acl(id, acl, version);
     }
 
+    /// Sets the [next sequence number](crate::ZnodeRef::next_number) of a znode.
+    pub fn set_next_number(&mut self, path: &str, next: i32) {
+        let Some(id) = self.find(path) else { return };
+        self.state.tree.set_meta(id, |meta| meta.cversion = next);
+    }
+
     /// ZooKeeper's digest of the tree as it is now.
     pub fn tree_digest(&self) -> u64 {
         self.state.tree_digest()
@@ -397,6 +401,7 @@ impl Importer {
         for acl in std::mem::take(&mut self.acls).into_values() {
             self.state.tree.acls.release(acl);
         }
+        self.end_stopped_counters();
         let count_znodes = self.count_znodes();
 
         let mut state = self.state;
@@ -404,8 +409,10 @@ impl Importer {
         for subtree in state.tree.quotas.after("").map(str::to_owned).collect::<Vec<_>>() {
             state.tree.recount(&subtree);
         }
-        for (server, boot) in free_boots(state.sessions.iter().map(|(id, _)| id)) {
-            state.lanes.put(server, Lane { boot, last: 0 });
+        for (server, (boot, _)) in free_boots(state.sessions.iter().map(|(id, _)| id)) {
+            if boot > 0 {
+                state.lanes.put(server, Lane { boot, last: 0 });
+            }
         }
         state.position =
             Position { term: Term(1), index: LogIndex(1), zxid: last.zxid, time_ms: last.time_ms };
@@ -414,6 +421,19 @@ impl Importer {
         let ZnodeCounts { locked, containers, ttls } = count_znodes;
         let unknown_schemes = state.unknown_acl_schemes();
         Ok(Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes })
+    }
+
+    /// ZooKeeper's counter stays at the last number after using it. Only a child's name shows that it has.
+    fn end_stopped_counters(&mut self) {
+        let (tree, last) = (&mut self.state.tree, i32::MAX.to_string());
+        for id in Vec::from_iter(tree.with_high_counters()) {
+            let has_last = |child| tree.znodes.get(child).name_bytes().ends_with(last.as_bytes());
+            if tree.znodes.get(id).meta().cversion == i32::MAX
+                && tree.znodes.children_from(id, None).any(has_last)
+            {
+                tree.set_meta(id, |meta| meta.cversion = i32::MIN);
+            }
+        }
     }
 
     /// Counts the special znodes. Uses the indexes, because a live migration runs this while clients wait.
@@ -508,28 +528,9 @@ fn owner(ephemeral_owner: i64) -> Owner {
     }
 }
 
-/// The server that opened a session: its first byte.
-fn server_of(id: SessionId) -> Slot {
-    Slot(id.0.to_be_bytes()[0])
-}
-
-fn boot_of(id: SessionId) -> u32 {
-    (id.0 >> 32) as u32 & MAX_BOOT
-}
-
-/// Returns, for each server, the boot number that starts the longest range of boots whose session ids cannot collide
-/// with an existing one (invariant 5b). ZooKeeper stores a timestamp in the bits that hold our boot and number.
-fn free_boots(sessions: impl Iterator<Item = SessionId>) -> BTreeMap<Slot, u32> {
-    let mut taken: BTreeMap<Slot, BTreeSet<u32>> = BTreeMap::new();
-    for id in sessions {
-        taken.entry(server_of(id)).or_default().insert(boot_of(id));
-    }
-    let widest = |boots: BTreeSet<u32>| {
-        let ends = boots.iter().copied().chain([MAX_BOOT + 1]).collect::<Vec<_>>();
-        let begins = [0].into_iter().chain(boots);
-        begins.zip(ends).max_by_key(|(begin, end)| end - begin).map_or(0, |(begin, _)| begin)
-    };
-    taken.into_iter().map(|(server, boots)| (server, widest(boots))).filter(|&(_, boot)| boot > 0).collect()
+/// ZooKeeper's counter stops at the last number. From a negative one, it would hand out negative names.
+fn as_in_zookeeper(meta: Meta) -> Meta {
+    if meta.cversion < 0 { Meta { cversion: i32::MAX, ..meta } } else { meta }
 }
 
 /// A znode as ZooKeeper stores it.
@@ -546,14 +547,14 @@ pub struct StoredZnode<'s> {
 }
 
 impl State {
-    /// Skips a random number of the free boot numbers of `server` in an imported state. Otherwise a second import after a
-    /// rollback would issue the session ids of the first again, and during a trial also their passwords.
-    pub fn skip_boots(&mut self, server: Slot, random: u32) {
-        let first = self.lane(server).map_or(0, |(boot, _)| boot);
-        let taken =
-            self.sessions.iter().filter(|&(id, _)| server_of(id) == server).map(|(id, _)| boot_of(id));
-        let end = taken.filter(|&boot| boot > first).min().unwrap_or(MAX_BOOT);
-        self.lanes.put(server, Lane { boot: first + random % ((end - first) / 2 + 1), last: 0 });
+    /// ZooKeeper's digest of the [stored znodes](Self::for_each_stored_znode).
+    pub fn stored_tree_digest(&self) -> u64 {
+        self.tree.with_high_counters().fold(self.tree_digest(), |sum, id| {
+            let (meta, content) = (self.tree.znodes.get(id).meta(), self.tree.znodes.content(id));
+            let [own, stored] =
+                [meta, as_in_zookeeper(meta)].map(|meta| digest::of_znode(&meta, content, 0).tree);
+            sum.wrapping_sub(own).wrapping_add(stored)
+        })
     }
 
     /// Returns the numbers of containers and of TTL znodes.
@@ -588,7 +589,7 @@ impl State {
             let (id, path) = cursor.znode();
             let znode = self.tree.znodes.get(id);
             let Meta { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, owner, acl } =
-                znode.meta();
+                as_in_zookeeper(znode.meta());
             let ephemeral_owner = owner.internal();
             let stat = StoredStat {
                 czxid,

@@ -42,6 +42,7 @@
 pub mod acl;
 mod change_log;
 mod command;
+mod counters;
 mod deleted_ephemerals;
 mod digest;
 mod enclosing;
@@ -63,6 +64,7 @@ mod recount;
 mod restore_subtree;
 mod scan;
 mod session;
+mod session_ids;
 mod settings;
 pub mod snapshot;
 mod state;
@@ -81,6 +83,7 @@ pub use change_log::{
     Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTransaction, RestrictedAncestor,
 };
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
+pub use counters::SequenceShortage;
 pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;
 pub use enclosing::enclosing_subtree;

@@ -37,7 +37,7 @@ impl<'s> ZnodeRef<'s> {
         self.tree.acl(self.id)
     }
 
-    /// The number that the next sequential child gets.
+    /// The number that the next sequential child gets. Negative if the numbers are used up.
     pub fn next_number(&self) -> i32 {
         self.tree.znodes.get(self.id).meta().cversion
     }

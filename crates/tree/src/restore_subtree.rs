@@ -6,6 +6,7 @@
 use ostler_types::{Acl, CreateMode, ErrorCode, NodeKind, Zxid};
 
 use crate::command::AclEntry;
+use crate::counters::later;
 use crate::outcome::OpResult;
 use crate::transaction::{Requester, Transaction, last_slash, owner};
 use crate::znodes::{Owner, ZnodeId};
@@ -62,11 +63,6 @@ impl RestoreStep<'_> {
     }
 }
 
-/// The later of two numbers that wrap.
-fn later(one: i32, other: i32) -> i32 {
-    if other.wrapping_sub(one) > 0 { other } else { one }
-}
-
 fn stored(entries: &[AclEntry<'_>]) -> Result<Vec<Acl>, ErrorCode> {
     let to_acl = |entry: &AclEntry<'_>| Some(Acl::new(entry.perms, entry.scheme?, entry.id?));
     entries.iter().map(to_acl).collect::<Option<_>>().ok_or(ErrorCode::InvalidAcl)
@@ -90,14 +86,18 @@ impl Transaction<'_, '_> {
                 let id = self.recreate(requester, path, *data, acl, *kind)?;
                 let ages = self.tree.znodes.get(id).owner() != Owner::Persistent;
                 self.tree.set_meta(id, |meta| {
-                    (meta.version, meta.aversion, meta.ctime) = (*version, *aversion, *ctime);
+                    meta.version = self.settings.usable_version(*version);
+                    meta.aversion = self.settings.usable_version(*aversion);
+                    meta.ctime = *ctime;
                     meta.mtime = if ages { meta.mtime } else { *mtime };
                 });
             }
             RestoreStep::SetData { path, data, seen, version } => {
                 let id = self.unchanged(path, *seen)?;
                 self.set_data(requester, path, *data, -1)?;
-                self.tree.set_meta(id, |meta| meta.version = later(meta.version, *version));
+                self.tree.set_meta(id, |meta| {
+                    meta.version = self.settings.usable_version(later(meta.version, *version));
+                });
             }
             RestoreStep::SetAcl { path, acl, created, seen, aversion } => {
                 let id = self.valid(path)?;
@@ -106,7 +106,11 @@ impl Transaction<'_, '_> {
                     return Err(ErrorCode::BadVersion);
                 }
                 let acl = self.tree.acls.intern(stored(acl)?);
-                self.tree.set_acl(id, acl, later(seen.wrapping_add(1), *aversion));
+                self.tree.set_acl(
+                    id,
+                    acl,
+                    self.settings.usable_version(later(seen.wrapping_add(1), *aversion)),
+                );
                 self.note(crate::ChangeKind::AclChanged, path, id);
             }
             RestoreStep::Delete { path, seen } => {
@@ -115,7 +119,8 @@ impl Transaction<'_, '_> {
             }
             RestoreStep::Count { path, next } => {
                 let id = self.valid(path)?;
-                self.tree.set_meta(id, |meta| meta.cversion = later(meta.cversion, *next));
+                self.tree
+                    .set_meta(id, |meta| meta.cversion = self.settings.later_cversion(meta.cversion, *next));
                 self.change_log.note_unmarked(self.zxid);
             }
         }

@@ -43,8 +43,11 @@ impl Settings {
     /// The feature level from which the ages of znodes are exact to a few milliseconds. It is set only if the cleaner scans often
     /// enough for that to matter, so that other ensembles stay readable by release 0.4.
     pub const PRECISE_AGES: u32 = 7;
+    /// The feature level from which sequence numbers end instead of wrapping, and versions skip -1. It is set only if a counter is
+    /// [high](crate::State::has_high_counters), so that other ensembles stay readable by release 0.5.
+    pub const BOUNDED_COUNTERS: u32 = 8;
     /// The highest feature level that this release can apply. Logs and snapshots with a higher one are rejected.
-    pub const NEWEST_LEVEL: u32 = Settings::PRECISE_AGES;
+    pub const NEWEST_LEVEL: u32 = Settings::BOUNDED_COUNTERS;
 
     pub(crate) fn has_tenants(&self) -> bool {
         self.feature_level >= Settings::TENANTS

@@ -225,7 +225,11 @@ impl State {
             Command::Clean { path, czxid, mzxid } => self.clean(path, *czxid, *mzxid, changes),
             Command::Configure(settings) => {
                 let before = std::mem::replace(&mut self.settings, *settings);
-                if before.has_tenants() != settings.has_tenants() {
+                if before.has_bounded_counters() {
+                    // The leader may have queued this command before the higher level was applied.
+                    self.settings.feature_level = settings.feature_level.max(before.feature_level);
+                }
+                if before.has_tenants() != self.settings.has_tenants() {
                     self.derive_tenants();
                 }
                 Outcome::Configured
@@ -452,7 +456,7 @@ impl State {
         let never_used_ms = self.settings.container_max_never_used_ms;
         znode.child_count() == 0
             && match znode.owner() {
-                // Not `> 0`: the counter wraps (see `transaction`).
+                // Not `> 0`: an exhausted counter is negative.
                 Owner::Container if znode.meta().cversion != 0 => true,
                 Owner::Container => never_used_ms > 0 && age_ms > never_used_ms,
                 Owner::Ttl(ttl_ms) => age_ms > ttl_ms,

@@ -1,9 +1,6 @@
 //! The operations of writes. Each is validated completely, in ZooKeeper's order (semantics, "Per-operation validation
 //! order"), before it changes anything. A multi applies one operation after the other, and is rolled back as a whole
 //! when one fails.
-//!
-//! The counter behind sequential names wraps from 2147483647 to -2147483648, as ZooKeeper documents. Apache ZooKeeper's
-//! own counter stops there, and every later sequential create of that parent fails.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -141,7 +138,7 @@ impl Transaction<'_, '_> {
         let parent = self.tree.znodes.lookup(&path[..slash]).ok_or(ErrorCode::NoNode)?;
         self.permit(parent, Perms::CREATE, requester)?;
         let path = if mode.is_sequential() {
-            Cow::Owned(format!("{path}{}", self.next_suffix(parent)))
+            Cow::Owned(format!("{path}{}", self.next_suffix(parent)?))
         } else {
             Cow::Borrowed(path)
         };
@@ -164,8 +161,12 @@ impl Transaction<'_, '_> {
     }
 
     /// The number that the next sequential child of `parent` gets.
-    fn next_suffix(&self, parent: ZnodeId) -> SequenceSuffix {
-        SequenceSuffix(self.tree.znodes.get(parent).meta().cversion)
+    fn next_suffix(&self, parent: ZnodeId) -> Result<SequenceSuffix, ErrorCode> {
+        match self.tree.znodes.get(parent).meta().cversion {
+            // Every library knows this code. Callers may take NodeExists for success, or retry it for ever.
+            ..0 if self.settings.has_bounded_counters() => Err(ErrorCode::BadArguments),
+            next => Ok(SequenceSuffix(next)),
+        }
     }
 
     /// Adds a znode after validation, and updates its parent, quotas and watch events.
@@ -193,7 +194,7 @@ impl Transaction<'_, '_> {
         let id = self.tree.insert(path, Some(parent), name, meta, data);
         let stat = meta.stat(data.map_or(0, <[u8]>::len), 0);
         self.tree.set_meta(parent, |parent| {
-            parent.cversion = parent.cversion.wrapping_add(1);
+            parent.cversion = self.settings.next_cversion(parent.cversion);
             parent.pzxid = meta.pzxid;
         });
         match QuotaNode::at(path) {
@@ -250,12 +251,12 @@ impl Transaction<'_, '_> {
         let tenant = self.check_tenants(requester, path, Edit::SetData(id, data))?;
         if let Some(acl) = tenant.as_ref().map(definition_acl).filter(|acl| self.tree.acl(id)[..] != *acl) {
             let acl = self.tree.acls.intern(acl);
-            self.tree.set_acl(id, acl, self.tree.znodes.get(id).meta().aversion.wrapping_add(1));
+            self.tree.set_acl(id, acl, self.settings.next_version(self.tree.znodes.get(id).meta().aversion));
         }
 
         let (zxid, time_ms) = (self.zxid, self.time_ms);
         self.tree.set_data(path, id, data, |meta| {
-            meta.version = meta.version.wrapping_add(1);
+            meta.version = self.settings.next_version(meta.version);
             meta.mzxid = zxid;
             meta.mtime = time_ms;
         });
@@ -282,7 +283,7 @@ impl Transaction<'_, '_> {
         self.check_tenants(requester, path, Edit::SetAcl)?;
 
         let acl = self.tree.acls.intern(acl);
-        self.tree.set_acl(id, acl, aversion.wrapping_add(1));
+        self.tree.set_acl(id, acl, self.settings.next_version(aversion));
         self.note(ChangeKind::AclChanged, path, id);
         Ok(OpResult::AclSet(self.tree.znodes.get(id).stat()))
     }
@@ -489,35 +490,4 @@ pub(crate) fn failed_multi(count: usize, failed: usize, error: ErrorCode) -> Vec
             std::cmp::Ordering::Greater => MultiResult::Failed(ErrorCode::RuntimeInconsistency),
         })
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_sequential_counter_wraps() {
-        let mut tree = Tree::built_in(0);
-        tree.set_meta(ZnodeId::ROOT, |meta| meta.cversion = i32::MAX);
-        let mut names = Vec::new();
-        for zxid in 1..=3 {
-            let mut transaction = Transaction {
-                tree: &mut tree,
-                change_log: &mut ChangeLog::default(),
-                settings: &Settings::default(),
-                zxid: Zxid(zxid),
-                time_ms: 0,
-                changes: None,
-                over_quota: Vec::new(),
-                removable: 0,
-            };
-            let requester = Requester { session: SessionId(1), auth: &[] };
-            let open = AclEntry::open();
-            let created = transaction.create(requester, "/n", None, Some(&open), 2, NodeKind::Plain).unwrap();
-            names.push(created.path.to_string());
-        }
-        assert_eq!(names, ["/n2147483647", "/n-2147483648", "/n-2147483647"]);
-        // Twice the counter less the children, in 32 bits.
-        assert_eq!(tree.znodes.get(ZnodeId::ROOT).stat().cversion, 4 - 4);
-    }
 }

@@ -27,6 +27,7 @@ pub(crate) struct Tree {
     ephemeral_count: usize,
     /// Containers and TTL znodes.
     cleanable: BTreeSet<ZnodeId>,
+    with_high_counters: BTreeSet<ZnodeId>,
     pub(crate) quotas: QuotaPaths,
     pub(crate) recounting: Recounting,
     pub(crate) tenants: Arc<Tenants>,
@@ -71,6 +72,7 @@ impl Tree {
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
             cleanable: BTreeSet::new(),
+            with_high_counters: BTreeSet::new(),
             quotas: QuotaPaths::default(),
             recounting: Recounting::default(),
             tenants: Arc::default(),
@@ -142,6 +144,11 @@ impl Tree {
         self.cleanable.range(from..).copied()
     }
 
+    /// The znodes that [have a high counter](Meta::has_high_counter).
+    pub(crate) fn with_high_counters(&self) -> impl Iterator<Item = ZnodeId> {
+        self.with_high_counters.iter().copied()
+    }
+
     #[inline]
     pub(crate) fn acl(&self, id: ZnodeId) -> &AclList {
         self.acls.list(self.znodes.get(id).acl())
@@ -169,6 +176,7 @@ impl Tree {
         self.totals.sums.add(self.sums_of(&meta, content));
         self.totals.data_size += (path.len() + data.map_or(0, <[u8]>::len)) as u64;
         self.register_owner(id, meta.owner);
+        self.track_counters(id, meta.has_high_counter());
         self.remember(Undo::Insert { id });
         id
     }
@@ -220,6 +228,7 @@ impl Tree {
         self.totals.data_size = self.totals.data_size + data.map_or(0, <[u8]>::len) as u64 - old_len as u64;
         self.znodes.save_data(id);
         let data = self.znodes.edit(id, &self.acls, |znode| znode.set_data(meta, data, content));
+        self.track_counters(id, meta.has_high_counter());
         self.remember(Undo::Data { id, meta: before, data });
     }
 
@@ -331,6 +340,7 @@ impl Tree {
             }
             Undo::Remove { id, znode } => {
                 self.register_owner(id, znode.owner());
+                self.track_counters(id, znode.meta().has_high_counter());
                 self.znodes.reinsert(id, znode.parent(), znode);
             }
             Undo::Meta { id, meta } => self.restore_meta(id, meta),
@@ -340,6 +350,7 @@ impl Tree {
                 self.acls.release(undone);
             }
             Undo::Data { id, meta, data } => {
+                self.track_counters(id, meta.has_high_counter());
                 self.znodes.save_data(id);
                 self.znodes.edit(id, &self.acls, |znode| znode.restore_data(meta, data));
             }
@@ -357,11 +368,13 @@ impl Tree {
     }
 
     fn restore_meta(&mut self, id: ZnodeId, meta: Meta) {
+        self.track_counters(id, meta.has_high_counter());
         let content = || unreachable!("a znode that is packed now was packed before");
         self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, content));
     }
 
     fn replace_meta(&mut self, id: ZnodeId, meta: Meta) {
+        self.track_counters(id, meta.has_high_counter());
         let content = self.znodes.content(id);
         self.replace_sums(id, self.current_sums(id, |_| content), self.sums_of(&meta, content));
         self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, || content));
@@ -386,6 +399,15 @@ impl Tree {
         self.last_altered = Some((id, after));
     }
 
+    #[inline]
+    fn track_counters(&mut self, id: ZnodeId, is_high: bool) {
+        if is_high {
+            self.with_high_counters.insert(id);
+        } else if !self.with_high_counters.is_empty() {
+            self.with_high_counters.remove(&id);
+        }
+    }
+
     /// Adds a new znode to the ephemerals or to the cleaner's candidates, if it is one.
     fn register_owner(&mut self, id: ZnodeId, owner: Owner) {
         match owner {
@@ -403,6 +425,7 @@ impl Tree {
     /// Takes a znode out of the store, and out of the ephemerals or the cleaner's candidates.
     fn take(&mut self, id: ZnodeId) -> Znode {
         self.last_altered.take_if(|(last, _)| *last == id);
+        self.track_counters(id, false);
         let znode = self.znodes.remove(id, &self.acls);
         match znode.owner() {
             Owner::Persistent => {}

@@ -11,6 +11,8 @@ use crate::request::{AclEntry, write_acl};
 
 /// setData on this path applies the steps. The data is the common path prefix of the pieces.
 pub const PATH: &str = "/zookeeper/ostler/restore";
+/// The version of that setData if a step sets a counter near its end. The leader then keeps the following writes from wrapping it.
+pub const HIGH_COUNTERS: i32 = 1;
 /// The pieces are in a container whose path is this prefix and a random suffix.
 pub const PIECES: &str = "/zookeeper/restore";
 /// Maximum number of steps in one restore. Applying them takes about a tenth of a second, during which the server

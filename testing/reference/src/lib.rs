@@ -310,8 +310,18 @@ impl Model {
         }
     }
 
+    /// Whether sequence numbers end and versions skip -1.
+    pub fn bounds_counters(&self) -> bool {
+        self.rules.level >= 8
+    }
+
     fn now(&self) -> TransactionTime {
-        TransactionTime { zxid: self.zxid, time_ms: self.time_ms, age_clock_ms: self.age_clock_ms }
+        TransactionTime {
+            zxid: self.zxid,
+            time_ms: self.time_ms,
+            age_clock_ms: self.age_clock_ms,
+            bounds_counters: self.bounds_counters(),
+        }
     }
 
     /// Assigns the next zxid.
@@ -408,6 +418,9 @@ impl Model {
                 self.znodes.remove(&path, now);
                 self.note_changes();
                 found.push(LogEffect::Cleaned { lasts_ms, written, removed: proposed });
+            }
+            Command::Configure(rules) if self.bounds_counters() => {
+                self.rules = ModelSettings { level: rules.level.max(self.rules.level), ..rules };
             }
             Command::Configure(rules) => self.rules = rules,
             Command::Bootstrap { zxid } => self.zxid = self.zxid.max(zxid),

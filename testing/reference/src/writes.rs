@@ -277,7 +277,7 @@ impl Transaction<'_> {
                 self.has_capacity(path, 1, data.map_or(0, <[u8]>::len) as i64)?;
                 self.znodes.create(path, New { data: *data, acl, lasts, owner: SessionId::NONE }, at);
                 self.znodes.edit(path, at, |znode| {
-                    (znode.stat.version, znode.stat.aversion) = (*version, *aversion);
+                    (znode.stat.version, znode.stat.aversion) = (at.version(*version), at.version(*aversion));
                     znode.stat.ctime = *ctime;
                     // Containers and TTL znodes count as written now.
                     if lasts == Lifetime::Plain {
@@ -288,7 +288,9 @@ impl Transaction<'_> {
             Act::SetData { data, seen, version } => {
                 self.unchanged(path, *seen)?;
                 self.set(path, *data, -1)?;
-                self.znodes.edit(path, at, |znode| znode.stat.version = later(znode.stat.version, *version));
+                self.znodes.edit(path, at, |znode| {
+                    znode.stat.version = at.version(later(znode.stat.version, *version));
+                });
             }
             Act::SetAcl { acl, created, seen, aversion } => {
                 let stat = self.there(path)?.stat;
@@ -298,7 +300,7 @@ impl Transaction<'_> {
                 let acl = stored_before(acl)?;
                 self.znodes.edit(path, at, |znode| {
                     znode.acl = acl.into();
-                    znode.stat.aversion = later(seen.wrapping_add(1), *aversion);
+                    znode.stat.aversion = at.version(later(seen.wrapping_add(1), *aversion));
                 });
             }
             Act::Delete { seen } => {
@@ -307,7 +309,10 @@ impl Transaction<'_> {
             }
             Act::Count { next } => {
                 let Znode { created, stat, .. } = self.there(path)?;
-                let (created, there) = (later(*created, *next), stat.num_children);
+                // A counter that is used up is negative.
+                let is_one_used_up = at.bounds_counters && (*created < 0) != (*next < 0);
+                let created = if is_one_used_up { *created.min(next) } else { later(*created, *next) };
+                let there = stat.num_children;
                 self.znodes.edit(path, at, |znode| {
                     if znode.created == 0 && created != 0 {
                         znode.counted = at.zxid;
@@ -376,6 +381,9 @@ impl Transaction<'_> {
         let parent = self.znodes.now(parent_path).ok_or(NO_NODE)?;
         self.permit(parent, CREATE)?;
         let path = if SEQUENTIAL.contains(&flags) {
+            if parent.created < 0 && self.by.at.bounds_counters {
+                return Err(BAD_ARGUMENTS);
+            }
             format!("{}{:010}", create.path, parent.created)
         } else {
             create.path.to_string()
@@ -471,7 +479,7 @@ impl Transaction<'_> {
         self.znodes.check_tenants(self.by, path, Edit::SetAcl)?;
         Ok(self.znodes.edit(path, self.by.at, |znode| {
             znode.acl = acl.into();
-            znode.stat.aversion = znode.stat.aversion.wrapping_add(1);
+            znode.stat.aversion = self.by.at.version(znode.stat.aversion.wrapping_add(1));
         }))
     }
 }

@@ -48,6 +48,15 @@ pub struct TransactionTime {
     pub time_ms: i64,
     /// The clock for ages.
     pub age_clock_ms: i64,
+    /// Whether counters were bounded by then.
+    pub bounds_counters: bool,
+}
+
+impl TransactionTime {
+    /// Returns the version that is stored in place of `version`.
+    pub(crate) fn version(self, version: i32) -> i32 {
+        version + i32::from(self.bounds_counters && version == -1)
+    }
 }
 
 /// A znode that is to be created.
@@ -237,7 +246,8 @@ impl Znodes {
             data_length: length as i32,
             ..Stat::default()
         };
-        parent.count_children(parent.created.wrapping_add(1), parent.stat.num_children + 1);
+        let used_up = if at.bounds_counters { parent.created & i32::MIN } else { 0 };
+        parent.count_children(parent.created.wrapping_add(1) | used_up, parent.stat.num_children + 1);
         parent.stat.pzxid = zxid;
         let parents = parent.acl.clone();
         let znode = Znode {
@@ -288,7 +298,7 @@ impl Znodes {
         let growth = data.map_or(0, <[u8]>::len) as i64 - znode.bytes().len() as i64;
         znode.data = data.map(Bytes::copy_from_slice);
         znode.stat.data_length = znode.bytes().len() as i32;
-        znode.stat.version = znode.stat.version.wrapping_add(1);
+        znode.stat.version = at.version(znode.stat.version.wrapping_add(1));
         znode.stat.mzxid = Zxid(at.zxid);
         znode.stat.mtime = at.time_ms;
         znode.written_ms = at.age_clock_ms;

@@ -8,7 +8,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 
 use super::Core;
-use crate::command::membership_context;
+use crate::command::{CommandBuffer, membership_context};
 use crate::expiry::Leases;
 use crate::leader::{EXPIRIES, Leader};
 use crate::peer::feature_level_of;
@@ -62,10 +62,31 @@ impl Core {
             self.settings.replicated.extended_types_enabled && self.settings.cleaner.is_frequent();
         // The level of edited lines is set by the first command that needs it.
         let wanted = match possible {
+            Settings::BOUNDED_COUNTERS.. if self.must_bound_counters() => Settings::BOUNDED_COUNTERS,
             Settings::PRECISE_AGES.. if needs_precise_ages => Settings::PRECISE_AGES,
             _ => possible.min(Settings::TENANTS),
         };
         self.replica.state().read().settings().feature_level.max(wanted)
+    }
+
+    /// Whether a counter may soon wrap.
+    fn must_bound_counters(&self) -> bool {
+        let state = self.replica.state().read();
+        !state.settings().has_bounded_counters()
+            && (state.has_high_counters() || self.batch.restores_high_counters())
+    }
+
+    /// Raises the feature level ahead of the commands that are about to be proposed, if they may wrap a counter.
+    pub(super) fn bound_counters(&mut self) {
+        if !self.must_bound_counters() {
+            return;
+        }
+        let settings = Settings { feature_level: self.feature_level(), ..self.settings.replicated };
+        if settings.has_bounded_counters() {
+            let mut command = CommandBuffer::default();
+            command.push_command(&Command::Configure(settings));
+            self.batch.prepend(&command.take_bytes());
+        }
     }
 
     /// Raises the feature level if that has become possible.

@@ -27,6 +27,7 @@ struct Derived {
     /// Znodes that are not persistent.
     owned: Vec<(ZnodeId, Owner)>,
     quotas: Vec<String>,
+    with_high_counters: Vec<ZnodeId>,
 }
 
 impl Tree {
@@ -39,7 +40,8 @@ impl Tree {
         for ranges in ranges.chunks(jobs_per_thread * executor.threads()) {
             let results = executor.map(ranges, |range| self.derive_range(range.clone()));
             for derived in results {
-                let Derived { contents, sums, data_size, owned, quotas } = derived?;
+                let Derived { contents, sums, data_size, owned, quotas, with_high_counters } = derived?;
+                self.with_high_counters.extend(with_high_counters);
                 contents.into_iter().for_each(|(id, content)| self.znodes.set_content(id, content));
                 self.totals.sums.add(sums);
                 self.totals.data_size += data_size;
@@ -63,6 +65,9 @@ impl Tree {
             derived.data_size += (path.len() + znode.data_len()) as u64;
             if meta.owner != Owner::Persistent {
                 derived.owned.push((id, meta.owner));
+            }
+            if meta.has_high_counter() {
+                derived.with_high_counters.push(id);
             }
             if path.starts_with(QUOTA_ROOT.as_bytes())
                 && let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(utf8(path))

@@ -1,5 +1,6 @@
 //! Tests of the replicated state through the public API.
 
+mod counters;
 mod golden;
 mod import;
 mod keeper;

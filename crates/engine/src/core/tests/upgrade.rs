@@ -85,6 +85,57 @@ fn only_frequent_scans_for_ttl_znodes_end_the_way_back_to_the_previous_release()
     }
 }
 
+fn with_newest_level() -> World {
+    let mut world = World::new(3);
+    for core in &mut world.cores {
+        core.settings.replicated.feature_level = Settings::NEWEST_LEVEL;
+    }
+    world.core(1).replicator.campaign();
+    world.pass(Millis(500));
+    assert_eq!(levels(&mut world), [Settings::TENANTS; 3]);
+    world
+}
+
+#[test]
+fn a_high_counter_raises_the_level_once_every_server_supports_it() {
+    use ostler_tree::{Command, Operation, RestoreStep};
+    use ostler_types::{AuthId, Generation, Sequence, WriteId};
+
+    for has_old_server in [false, true] {
+        let mut world = with_newest_level();
+        link(&mut world, 3, crate::peer::BOUNDED_COUNTERS_VERSION - u16::from(has_old_server));
+        world.ask_session(1);
+        world.pass(Millis(500));
+        for core in &world.cores {
+            let mut state = core.replica.state().write();
+            let operation = Operation::RestoreStep(RestoreStep::Count { path: "/", next: 2_000_000_000 });
+            let (session, _) = state.sessions().next().unwrap();
+            let id = WriteId { session, generation: Generation(1), sequence: Sequence(1) };
+            state.apply(&Command::Write { id, auth: &[AuthId::new("super", "")], operation }, None);
+        }
+        world.ask_session(2);
+        world.pass(Millis(500));
+        if has_old_server {
+            assert_eq!(levels(&mut world), [Settings::TENANTS; 3]);
+            link(&mut world, 3, PEER_VERSION);
+            world.pass(Millis(500));
+        }
+        assert_eq!(levels(&mut world), [Settings::BOUNDED_COUNTERS; 3]);
+    }
+}
+
+#[test]
+fn counters_are_bounded_ahead_of_a_subtree_restore() {
+    // The length, the kind and the version of the command.
+    const RESTORE: [u8; 9] = [0, 0, 0, 5, 22, 0, 0, 0, 1];
+    let mut world = with_newest_level();
+    let core = world.core(1);
+    core.batch.append(&RESTORE);
+    core.bound_counters();
+    let [configure, restore] = core.batch.take(usize::MAX, 0, None).try_into().unwrap();
+    assert!(configure.ends_with(&Settings::BOUNDED_COUNTERS.to_be_bytes()) && restore.ends_with(&RESTORE));
+}
+
 #[test]
 fn any_server_id_may_be_used_while_every_member_knows_such_ids() {
     let mut world = World::led_by_first(3);

@@ -254,7 +254,9 @@ impl Frontend {
                 });
             }
             // This server may be empty by mistake, and the session alive elsewhere.
-            None if connecting.last_zxid_seen > state.last_zxid() => {
+            None if connecting.last_zxid_seen > state.last_zxid()
+                || row.is_none() && state.is_foreign_client(session, connecting.last_zxid_seen) =>
+            {
                 self.close(id, ConnectionEnd::ClientAhead)
             }
             None => {

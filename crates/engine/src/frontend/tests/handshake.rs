@@ -91,6 +91,31 @@ fn a_client_is_rejected_only_after_a_barrier() {
 }
 
 #[test]
+fn a_restarted_standalone_server_does_not_expire_the_sessions_of_another_cluster() {
+    let (own, other_boot, other_server) = (S.0 + 1, S.0 + (9 << 32), S.0 + (1 << 56));
+    let seen = Zxid(1 << 32 | 500);
+    for (session, seen, is_restored, end) in [
+        (other_boot, seen, false, ConnectionEnd::ClientAhead),
+        (other_server, seen, false, ConnectionEnd::ClientAhead),
+        (other_server, Zxid::ZERO, false, ConnectionEnd::SessionRefused),
+        (other_server, seen, true, ConnectionEnd::SessionRefused),
+        (own, seen, false, ConnectionEnd::SessionRefused),
+    ] {
+        let (mut frontend, _) = frontend();
+        frontend.settings.lease.set_alone(true, START);
+        let mut state = frontend.state.write();
+        state.begin_entry(Term(2), LogIndex(2), 0);
+        state.apply(&Command::RegisterBoot { server: Slot(3), boot: 2, nonce: 2 }, None);
+        if is_restored {
+            state.reset_membership(Default::default());
+        }
+        drop(state);
+        let id = ask_session(&mut frontend, SessionId(session), seen);
+        assert_eq!(frontend.end_of(id), Some(end), "{session:#x} {seen} {is_restored}");
+    }
+}
+
+#[test]
 fn the_first_secret_that_a_client_was_offered_is_taken_as_the_new_one() {
     let (mut frontend, _) = frontend();
     let hash = hash_secret(&[9; 16]);

@@ -75,6 +75,7 @@ impl HistoryThreads {
         };
         let (observed, stop) = parts();
         let mut refusals = RefusalWatch::default();
+        let mut shortages = Vec::new();
         side_task::spawn("observe", move || {
             loop {
                 // The random part keeps the wake-ups out of step with the period of a CPU limit.
@@ -88,6 +89,10 @@ impl HistoryThreads {
                 observed.server.metrics.record_scheduling_delay(due.elapsed());
                 observe(&observed);
                 refusals.run(&observed);
+                let logged = std::mem::replace(&mut shortages, observed.server.metrics.sequence_notes());
+                for note in shortages.iter().filter(|note| !logged.contains(note)) {
+                    tracing::warn!("{note}");
+                }
             }
         })?;
         // Detached, so that a stop does not wait for an unresponsive peer.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
 use ostler_platform::clock;
-use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
+use ostler_tree::{Membership, Pin, SequenceShortage, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::RwLockReadGuard;
 
@@ -130,6 +130,12 @@ impl StateReader {
     /// thread that serves those queries may need the lock to apply an entry.
     pub(crate) fn membership(&self) -> Membership {
         self.state.read().membership().clone()
+    }
+
+    /// Returns the shortages, and whether counters are bounded. Does not wait, so a long command's creates count early.
+    pub(crate) fn sequence_shortages(&self) -> (Vec<SequenceShortage>, bool) {
+        let state = self.state.read();
+        (state.sequence_shortages(), state.settings().has_bounded_counters())
     }
 
     /// Returns the id of the member that runs as this Raft node.

@@ -6,6 +6,7 @@ use ostler_diagnosis::health::note::{Class, Kind, Note};
 use ostler_diagnosis::health::{Level, MEMBERS_CHANGE, about_to_expire, lost};
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::MemoryPressure;
+use ostler_tree::SequenceShortage;
 
 use super::Metrics;
 use super::table::Sources;
@@ -22,6 +23,8 @@ const DAY: i64 = 86_400;
 const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(DAY as u64);
 /// Warn if a disk is projected to fill up within this time.
 const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
+/// Maximum number of paths in a note.
+const MAX_PATHS: usize = 5;
 const MIGRATION_TRIAL: &str = "session passwords are predictable, as in ZooKeeper; remove ostler.migrationTrial \
     when you no longer need a rollback";
 
@@ -81,6 +84,7 @@ impl Metrics {
         ));
         notes.extend(self.low_memory());
         notes.extend(self.full_disk());
+        notes.extend(self.sequence_notes());
         notes.extend(noted(Kind::Migration, migration.note().or(trial).map(str::to_owned)));
         notes.extend(self.session_notes());
         notes.extend(
@@ -131,6 +135,11 @@ impl Metrics {
         })
     }
 
+    pub(crate) fn sequence_notes(&self) -> Vec<Note> {
+        let (shortages, is_bounded) = self.sources.state.sequence_shortages();
+        shortages.iter().map(|shortage| sequence_note(shortage, is_bounded)).collect()
+    }
+
     /// Returns the notes about session expiry. Only the leader reports them, for the whole ensemble.
     fn session_notes(&self) -> Vec<Note> {
         let status = self.status();
@@ -154,6 +163,27 @@ fn format_duration(time: Duration) -> String {
         hours @ 2..=47 => format!("{hours} hours"),
         hours => format!("{} days", hours / 24),
     }
+}
+
+/// The text has no count of the remaining numbers, so that all servers report the same problem.
+fn sequence_note(SequenceShortage { is_exhausted, parents }: &SequenceShortage, is_bounded: bool) -> Note {
+    let named = match parents.split_at(parents.len().min(MAX_PATHS)) {
+        (named, []) => named.join(", "),
+        (named, others) => format!("{} and {} more", named.join(", "), others.len()),
+    };
+    let (extent, when) = if *is_exhausted { ("used up", "") } else { ("over 93% used", "will ") };
+    let effect =
+        if is_bounded { "fail" } else { "get negative numbers until all members run 0.6.0 or later" };
+    let remedy = match &parents[..] {
+        [root] if root == "/" => "create sequential znodes under another parent",
+        _ => {
+            "stop the clients that use such a parent, remove it with `deleteall` in `ostler shell`, and create it again. \
+              If its children hold data, as for ClickHouse, first read \"Sequence numbers are used up\" in the troubleshooting guide"
+        }
+    };
+    let condition =
+        format!("the sequence numbers of {named} are {extent}, and sequential creates there {when}{effect}");
+    Note::new(Kind::SequenceNumbers, condition, remedy)
 }
 
 fn certificate_note(seconds_left: i64) -> Note {

@@ -28,6 +28,7 @@ pub enum Kind {
     SessionsExpiring,
     SessionsLost,
     MembershipChange,
+    SequenceNumbers,
     /// A kind of a later release, or one that the wording of an earlier release does not show.
     Other,
 }
@@ -42,7 +43,7 @@ pub enum Class {
 }
 
 /// Each kind with its name in `srvr`, and its usual class and severity. The names are an interface.
-const KINDS: [(Kind, &str, Class, Level); 19] = [
+const KINDS: [(Kind, &str, Class, Level); 20] = [
     (Kind::WritesRefused, "writes_refused", Class::Trouble, Level::Critical),
     (Kind::CreatesRefused, "creates_refused", Class::Trouble, Level::Critical),
     (Kind::SnapshotsFailing, "snapshots_failing", Class::Trouble, Level::Warning),
@@ -61,6 +62,7 @@ const KINDS: [(Kind, &str, Class, Level); 19] = [
     (Kind::SessionsExpiring, "sessions_expiring", Class::Sessions, Level::Critical),
     (Kind::SessionsLost, "sessions_lost", Class::Sessions, Level::Warning),
     (Kind::MembershipChange, "membership_change", Class::Members, Level::Ok),
+    (Kind::SequenceNumbers, "sequence_numbers", Class::Warning, Level::Warning),
     (Kind::Other, "other", Class::Warning, Level::Warning),
 ];
 const LEVELS: [(Level, &str); 3] =
@@ -235,6 +237,8 @@ mod tests {
                 let (lines, mut sorted) = (to_lines(&notes), notes.to_vec());
                 sorted.sort_by_key(|note| note.class);
                 assert_eq!(from_lines(&format!("Mode: leader\n{lines}")), sorted, "{lines}");
+                let (first, rest) = lines.split_once('\n').unwrap();
+                assert!(first.starts_with(TAGS) && rest == texts(&notes).to_string(), "{lines}");
                 assert_eq!(Notes::read(&lines), texts(&notes), "what earlier releases read");
                 assert!(lines.lines().all(|line| line.matches(':').count() == 1 && !line.contains("leader")));
             }

@@ -7,6 +7,7 @@ use ostler_tree::{Importer, Stamp};
 use ostler_types::{Acl, Stat, StoredStat, Zxid, open_acl};
 
 use super::replay::Replayed;
+use super::sequence_numbers::SequenceNumbers;
 use super::{PROGRESS_INTERVAL, Tell};
 use crate::error::MigrationError;
 use crate::offline::restore::first_unused_zxid;
@@ -28,6 +29,7 @@ pub(super) fn build_state(
     let mut importer = Importer::new(ostler_platform::random::random_id());
     let mut lists = HashMap::from([(open_acl(), -1)]);
     let mut newest = Zxid::ZERO;
+    let mut numbers = SequenceNumbers::default();
     for (count, znode) in (0_u64..).zip(znodes) {
         let SeenZnode { path, data, acl, stat } = znode.map_err(MigrationError::Export)?;
         if count.is_multiple_of(PROGRESS_INTERVAL) {
@@ -41,7 +43,9 @@ pub(super) fn build_state(
         newest = newest.max(stat.czxid).max(stat.mzxid).max(stat.pzxid);
         let path = if path == "/" { "" } else { &path };
         importer.znode(path, Some(&data), acl, &stored(&stat))?;
+        numbers.add(path, &stat);
     }
+    numbers.for_each(|path, next| importer.set_next_number(path, next)).map_err(MigrationError::Export)?;
     let time_ms = clock::wall_ms();
     // Clients may have seen later zxids that no longer appear in any znode.
     let now = time_ms.cast_unsigned();
@@ -57,8 +61,7 @@ pub(super) fn build_state(
     })
 }
 
-/// Converts a Stat to its stored form, in which cversion counts all children ever created and numbers the next
-/// sequential one. Neither ZooKeeper nor Keeper exposes that count, but the cversion they report is never lower.
+/// Converts a Stat to its stored form, without the next sequence number.
 fn stored(stat: &Stat) -> StoredStat {
     StoredStat {
         czxid: stat.czxid,
@@ -66,7 +69,7 @@ fn stored(stat: &Stat) -> StoredStat {
         ctime: stat.ctime,
         mtime: stat.mtime,
         version: stat.version,
-        cversion: stat.cversion.max(stat.num_children),
+        cversion: 0,
         aversion: stat.aversion,
         ephemeral_owner: 0,
         pzxid: stat.pzxid,
@@ -90,7 +93,7 @@ mod tests {
         let state = replayed.importer.finish(replayed.last).unwrap().state;
         let found = state.lookup("/a").unwrap().stat();
         assert_eq!((found.version, found.num_children), (4, 1));
-        assert!((found.cversion + found.num_children) / 2 >= 7, "{found:?}: no name comes twice");
+        assert_eq!(state.lookup("/a").unwrap().next_number(), 7);
         assert!(state.last_zxid() > Zxid(6 << 32));
 
         let broken = [znode("/", Stat::default()), Err("line 3: no".to_owned())];

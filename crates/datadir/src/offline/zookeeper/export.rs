@@ -105,7 +105,7 @@ pub fn export_zookeeper(options: &ExportOptions, progress: Tell<'_>) -> Result<E
         ephemerals: state.ephemeral_count(),
         sessions: state.sessions().len(),
         resumable_sessions: state.sessions().filter(|&(id, row)| is_resumable(id, row)).count(),
-        tree_digest: format!("{:016x}", state.tree_digest()),
+        tree_digest: format!("{:016x}", state.stored_tree_digest()),
         completeness,
         warnings,
     })
@@ -138,7 +138,8 @@ pub fn write_snapshot(state: &State, path: &Path, progress: Tell<'_>) -> io::Res
         written += 1;
         writer.znode(znode.path, znode.data, number(znode.acl), &znode.stat)
     })?;
-    let mut file = writer.finish(TreeDigest { zxid: state.last_zxid(), digest: state.tree_digest() })?;
+    let mut file =
+        writer.finish(TreeDigest { zxid: state.last_zxid(), digest: state.stored_tree_digest() })?;
     file.flush()?;
     file.get_ref().sync_all()
 }

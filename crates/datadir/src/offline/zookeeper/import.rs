@@ -234,8 +234,15 @@ fn fill(
 fn build_state(origin: Origin, replayed: Replayed, into: &Path) -> Result<ImportedState, MigrationError> {
     let Replayed { importer, last, snapshot, transactions, digest_matches, log_end, mut notes } = replayed;
     let tree_digest = importer.tree_digest();
-    let Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes } =
+    let Imported { mut state, orphans, hidden, locked, containers, ttls, unknown_schemes } =
         importer.finish(last)?;
+    state.renew_boots(ostler_platform::random::random_id() as u32);
+    for shortage in state.sequence_shortages().iter().filter(|shortage| shortage.is_exhausted) {
+        let parents = shortage.parents.join(", ");
+        notes.push(format!(
+            "the sequence numbers of {parents} are used up: sequential creates there will fail"
+        ));
+    }
     if orphans > 0 {
         notes.push(format!(
             "removed {orphans} ephemeral znodes of sessions that had ended, as {origin} does when it starts"

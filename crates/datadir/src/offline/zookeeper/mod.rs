@@ -9,6 +9,7 @@ mod import;
 mod keeper;
 mod live;
 mod replay;
+mod sequence_numbers;
 #[cfg(test)]
 mod tests;
 

@@ -18,6 +18,7 @@ mod failure;
 mod import_check;
 mod output;
 mod request_size;
+pub(crate) mod sequence_numbers;
 mod session;
 mod stat;
 mod subtree;

@@ -3,7 +3,7 @@
 use ostler_client::connection::{Client, Error};
 use ostler_types::{Acl, CreateMode, ErrorCode, Perms, Zxid};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::put_back::{self, MOST_BYTES, MOST_STEPS, PATH, PIECES, Step};
+use ostler_wire::put_back::{self, Act, MOST_BYTES, MOST_STEPS, PATH, PIECES, Step};
 use ostler_wire::{AclEntry, Create, CreateForm};
 use sha1::{Digest, Sha1};
 
@@ -80,11 +80,22 @@ async fn stage(client: &Client, pieces: &[&[u8]]) -> Result<(String, String)> {
     Ok((container, begin))
 }
 
+/// The thresholds are those of semantics, "Counters".
+fn sets_high_counter(step: &Step<'_>) -> bool {
+    match step.act {
+        Act::Create { version, aversion, .. } => version.min(aversion) < 0,
+        Act::SetData { version, .. } | Act::SetAcl { aversion: version, .. } => version < 0,
+        Act::Count { next } => !(0..2_000_000_000).contains(&next),
+        Act::Delete { .. } => false,
+    }
+}
+
 async fn apply_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zxid>> {
     let bytes = put_back::encode(steps);
     let pieces: Vec<&[u8]> = bytes.chunks(PIECE_BYTES).collect();
     let (container, begin) = stage(client, &pieces).await?;
-    let done = match client.set_data(PATH, begin.as_bytes(), -1).await {
+    let version = if steps.iter().any(sets_high_counter) { put_back::HIGH_COUNTERS } else { -1 };
+    let done = match client.set_data(PATH, begin.as_bytes(), version).await {
         Ok(stat) => Some(stat.mzxid),
         Err(Error::Server(
             ErrorCode::BadVersion
@@ -107,8 +118,6 @@ async fn apply_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zxid>>
 
 #[cfg(test)]
 mod tests {
-    use ostler_wire::put_back::Act;
-
     use super::*;
 
     #[test]

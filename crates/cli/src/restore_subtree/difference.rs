@@ -9,6 +9,8 @@ use ostler_wire::AclEntry;
 use ostler_wire::put_back::{Act, Step};
 use serde::Serialize;
 
+use crate::shell::sequence_numbers::next_number;
+
 /// A znode as stored in a backup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BackupZnode {
@@ -108,7 +110,7 @@ pub(super) fn between<'a>(
         let (next, counted) = (znode.next_number, created.get(&*znode.path).copied().unwrap_or_default());
         match now.get(&znode.path) {
             None if next != counted => difference.steps.push(step(&znode.path, Act::Count { next })),
-            Some((_, stat)) if next.wrapping_sub(next_number(stat).wrapping_add(counted)) > 0 => {
+            Some((_, stat)) if next.cast_unsigned() > next_number(stat) + counted.cast_unsigned() => {
                 difference.add(&znode.path, Kind::Counter, Act::Count { next });
             }
             _ => {}
@@ -140,11 +142,6 @@ fn create(znode: &BackupZnode) -> Act<'_> {
 
 fn entries(acl: &[Acl]) -> Vec<AclEntry<'_>> {
     acl.iter().map(AclEntry::from).collect()
-}
-
-/// Returns a znode's next sequence number. cversion is twice that number minus the number of children.
-fn next_number(stat: &Stat) -> i32 {
-    ((i64::from(stat.cversion) + i64::from(stat.num_children)) / 2) as i32
 }
 
 /// The path of the parent; the root has none.

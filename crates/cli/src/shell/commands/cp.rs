@@ -6,6 +6,7 @@ use ostler_client::pipeline::WINDOW;
 
 use crate::progress::Progress;
 use crate::shell::failure::{At, Failure, Result};
+use crate::shell::sequence_numbers::{CounterArgs, SequenceNumbers};
 use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, absolute, relative};
 use crate::shell::{contents, request_size};
@@ -18,6 +19,8 @@ pub(crate) struct Cp {
     /// Copy the whole subtree
     #[arg(short)]
     recursive: bool,
+    #[command(flatten)]
+    counters: CounterArgs,
     from: String,
     /// Destination path; must not exist
     to: String,
@@ -42,6 +45,11 @@ impl Cp {
         if let Some((bytes, path)) = requests.max() {
             request_size::check(&client, &path, bytes).await?;
         }
+        let mut numbers = SequenceNumbers::new(self.counters);
+        for znode in &znodes {
+            numbers.add(&absolute(relative(&znode.path, &self.from), &self.to), Some(&znode.stat));
+        }
+        numbers.check()?;
         let mut progress = Progress::new();
         let mut copied = 0;
         for part in znodes.chunks(WINDOW) {
@@ -53,6 +61,6 @@ impl Cp {
         if ephemerals > 0 {
             eprintln!("ephemeral znodes skipped: {ephemerals}");
         }
-        Ok(())
+        numbers.advance(&client).await
     }
 }

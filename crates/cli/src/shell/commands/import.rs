@@ -13,7 +13,9 @@ use crate::shell::contents::{self, Content};
 use crate::shell::dump::Reader;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::import_check::ImportCheck;
+use crate::shell::sequence_numbers::{CounterArgs, SequenceNumbers};
 use crate::shell::session::Session;
+use crate::shell::subtree::absolute;
 
 /// Import a file written by `export`
 ///
@@ -23,6 +25,8 @@ pub(crate) struct Import {
     /// Overwrite the data and ACL of existing znodes instead of failing
     #[arg(short, long)]
     overwrite: bool,
+    #[command(flatten)]
+    counters: CounterArgs,
     file: PathBuf,
     /// Destination of the exported root; missing parents are created
     #[arg(default_value = "/")]
@@ -43,7 +47,7 @@ impl Import {
         // A pipe can be read only once, so it is copied while it is validated.
         let is_file = given.metadata().map_err(failed)?.is_file();
         let copy = (!is_file).then(tempfile::tempfile).transpose().map_err(failed)?;
-        let total = self.validate(&client, Tee { from: &given, to: copy.as_ref() }).await?;
+        let (total, numbers) = self.validate(&client, Tee { from: &given, to: copy.as_ref() }).await?;
         if let Some((parent, _)) = self.path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) {
             client.ensure_path(parent).await.at(parent)?;
         }
@@ -64,7 +68,7 @@ impl Import {
                 progress.at(|| format!("{written} of {total} znodes imported"));
             }
             if is_last {
-                return Ok(());
+                return numbers.advance(&client).await;
             }
         }
     }
@@ -74,19 +78,22 @@ impl Import {
         self.path == "/" && content.path == "/" && !self.overwrite
     }
 
-    /// Returns the number of znodes.
-    async fn validate(&self, client: &Client, file: impl Read) -> Result<usize> {
+    /// Returns the number of znodes, and the counters to advance.
+    async fn validate(&self, client: &Client, file: impl Read) -> Result<(usize, SequenceNumbers)> {
+        let mut numbers = SequenceNumbers::new(self.counters);
         let (mut reader, mut check) = (self.read(file)?, ImportCheck::new(client, &self.file, &self.path));
         let (mut progress, mut total) = (Progress::new(), 0);
         while let Some(content) = self.next(&mut reader)? {
             if !self.keeps_top(&content) {
                 check.add(&content, reader.line).await?;
             }
+            numbers.add(&absolute(&content.path, &self.path), content.stat.as_ref());
             total += 1;
             progress.at(|| format!("{total} znodes validated"));
         }
         check.finish(self.overwrite).await?;
-        Ok(total)
+        numbers.check()?;
+        Ok((total, numbers))
     }
 
     fn read<R: Read>(&self, file: R) -> Result<Reader<R>> {

@@ -5,6 +5,7 @@ use ostler_client::{CreateMode, CreateOptions, Error, ErrorCode, Version};
 
 use crate::shell::contents::{self, Content};
 use crate::shell::failure::{At, Failure, Result};
+use crate::shell::sequence_numbers::{CounterArgs, SequenceNumbers};
 use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, absolute};
 
@@ -18,6 +19,8 @@ const BYTES_PER_ZNODE: usize = 100;
 /// The move is a single request, so it is limited to slightly less than 1 MiB. Ephemeral znodes cannot be moved.
 #[derive(Args, Debug)]
 pub(crate) struct Mv {
+    #[command(flatten)]
+    counters: CounterArgs,
     from: String,
     /// Destination path; must not exist
     to: String,
@@ -39,6 +42,9 @@ impl Mv {
         self.limit(data_bytes.sum::<usize>() + znodes.len() * BYTES_PER_ZNODE)?;
         let contents = contents::read(&client, from, &znodes).await?;
         self.limit(contents.iter().map(|content| self.bytes(content)).sum())?;
+        let mut numbers = SequenceNumbers::new(self.counters);
+        contents.iter().for_each(|content| numbers.add(&absolute(&content.path, to), content.stat.as_ref()));
+        numbers.check()?;
 
         let mut multi = client.multi();
         for Content { path, data, acl, .. } in &contents {
@@ -62,7 +68,10 @@ impl Mv {
                     false => contents::name_missing_parent(&client, Failure::Refused { code, path }).await,
                 })
             }
-            done => done.map(drop).at(from),
+            done => {
+                done.at(from)?;
+                numbers.advance(&client).await
+            }
         }
     }
 

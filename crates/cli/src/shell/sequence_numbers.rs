@@ -1,0 +1,114 @@
+//! Keeps new sequential names above the copied ones, for `cp`, `mv` and `import`.
+//!
+//! The counter of a copy starts at its number of children. A client can advance it only by creating more.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use ostler_client::{Client, CreateMode, CreateOptions, Stat, Version};
+
+use super::failure::{At, Failure, Result};
+use super::subtree::absolute;
+use crate::random_text::random_text;
+use crate::restore_subtree::parent;
+
+/// Maximum number of sequence numbers that one command skips. Each adds a create and a delete to the log.
+const MAX_SKIPPED: u64 = 100_000;
+/// Approximate size of a request that skips numbers, in bytes.
+const REQUEST_BYTES: usize = 32 << 10;
+/// Without the parent's Stat, a name with a higher number is taken for a timestamp.
+const LIKELY_END: u32 = 1_000_000_000;
+
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct CounterArgs {
+    /// Do not advance sequence counters; new sequential names may then be lower than the copied ones
+    #[arg(long)]
+    reset_counters: bool,
+}
+
+/// Is shown the znodes of a copy, parents first, with their destinations.
+pub(super) struct SequenceNumbers {
+    args: CounterArgs,
+    parents: BTreeMap<String, Parent>,
+}
+
+struct Parent {
+    /// No sequential child has this number or a higher one.
+    end: u32,
+    /// The number after that of the last sequential child.
+    next: u32,
+    sequential_children: u32,
+}
+
+/// Returns the low 31 bits of a znode's next sequence number. cversion is twice that number minus the number of children.
+pub(crate) fn next_number(stat: &Stat) -> u32 {
+    stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2
+}
+
+impl SequenceNumbers {
+    pub(super) fn new(args: CounterArgs) -> SequenceNumbers {
+        SequenceNumbers { args, parents: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, path: &str, stat: Option<&Stat>) {
+        if self.args.reset_counters {
+            return;
+        }
+        let ending_at = |end| Parent { end, next: 0, sequential_children: 0 };
+        if let Some(stat) = stat.filter(|stat| stat.num_children > 0) {
+            self.parents.insert(path.to_owned(), ending_at(stat.cversion.cast_unsigned()));
+        }
+        let digits = &path[path.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
+        let number = digits.len().checked_sub(10).and_then(|at| digits[at..].parse::<u32>().ok());
+        // Without a Stat, a longer number is more likely an id.
+        let number = number.filter(|_| stat.is_some() || digits.len() == 10);
+        let Some((number, parent)) = number.zip(parent(path)) else { return };
+        let parent = self.parents.entry(parent.to_owned()).or_insert_with(|| ending_at(LIKELY_END));
+        if number < parent.end {
+            parent.next = parent.next.max(number + 1);
+            parent.sequential_children += 1;
+        }
+    }
+
+    /// Refuses a copy whose counters would take too long to advance.
+    pub(super) fn check(&self) -> Result<()> {
+        let gaps = || self.parents.iter().map(|(path, parent)| (u64::from(parent.gap()), path));
+        match gaps().max() {
+            Some((_, path)) if gaps().map(|(gap, _)| gap).sum::<u64>() > MAX_SKIPPED => {
+                Err(Failure::Message(format!(
+                    "new sequential names in {path} would be lower than the copied ones, so nothing was changed: use \
+                 `ostler snapshot restore-subtree`, which keeps counters, or accept that with --reset-counters"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Advances the counters of the finished copy. Other clients cannot read the temporary children.
+    pub(super) async fn advance(&self, client: &Client) -> Result<()> {
+        for (path, parent) in self.parents.iter().filter(|(_, parent)| parent.gap() > 0) {
+            let Some(stat) = client.exists(path).await.at(path)? else { continue };
+            let child = absolute(&format!("/{}", random_text()?), path);
+            let mut left = parent.next.saturating_sub(next_number(&stat)) as usize;
+            while left > 0 {
+                let count = left.min(REQUEST_BYTES.div_ceil(2 * child.len() + 64));
+                let multi = (0..count).fold(client.multi(), |multi, _| {
+                    multi
+                        .create(&child, b"", CreateOptions::new(CreateMode::Persistent))
+                        .delete(&child, Version::Any)
+                });
+                multi.commit().await.map_err(|error| {
+                    Failure::Message(format!("the znodes were written, but new sequential names in {path} may be lower than the copied ones: {error}"))
+                })?;
+                left -= count;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Parent {
+    fn gap(&self) -> u32 {
+        self.next.saturating_sub(self.sequential_children)
+    }
+}

@@ -156,6 +156,11 @@ impl Options {
         self.scenario == Scenario::Maintenance && self.servers > 2 && !self.is_tight && self.pressure == 0
     }
 
+    /// Returns whether clients write to znodes whose counters start near their ends.
+    pub(crate) fn has_high_counters(&self) -> bool {
+        self.seed % 11 == 10
+    }
+
     /// Returns whether clients define and use tenants.
     pub(crate) fn has_tenants(&self) -> bool {
         self.seed % 7 >= 4

@@ -107,6 +107,15 @@ fn a_power_cut_keeps_two_membership_entries_without_their_commit_index() {
 }
 
 #[test]
+fn clients_reach_the_ends_of_counters() {
+    let options = Options { servers: 3, clients: 6, faults_ms: 15_000, ..Options::of(Scenario::Calm, 10) };
+    let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));
+    for what in ["writes after the last sequence number", "writes after version -1 was skipped"] {
+        assert!(outcome.rare.contains_key(what), "{what}: {:?}", outcome.rare);
+    }
+}
+
+#[test]
 fn clients_reach_the_limits_of_tenants() {
     let options = Options { servers: 3, clients: 12, faults_ms: 15_000, ..Options::of(Scenario::Calm, 5) };
     let outcome = run(options, false).unwrap_or_else(|failure| panic!("{}", failure.why));

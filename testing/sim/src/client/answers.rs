@@ -234,6 +234,12 @@ impl World {
             {
                 checkers.sequential.created(path, zxid)?;
             }
+            if let (Request::SetData { path, .. } | Request::SetAcl { path, .. }, Ok(Response::Stat { stat })) =
+                (&request, &answer)
+                && path.starts_with(workload::HIGH)
+            {
+                checkers.sequential.changed(path, zxid, [stat.version, stat.aversion])?;
+            }
             state.work.answered(&answer, &request);
         }
         if let (Some(mark), Ok(_)) = (mark, &answer) {

@@ -13,6 +13,7 @@ use crate::world::World;
 mod any;
 mod bursts;
 mod clickhouse;
+mod counters;
 mod floods;
 mod keeper;
 mod members;
@@ -22,6 +23,7 @@ mod special;
 mod tenants;
 
 use any::ANYTHING;
+pub(super) use counters::HIGH;
 pub(super) use floods::Role;
 pub(super) use keeper::Keeper;
 
@@ -328,6 +330,9 @@ impl World {
     }
 
     fn send_next_request(&mut self, client: usize) {
+        if self.options.has_high_counters() && client != READER && self.use_high_counters(client) {
+            return;
+        }
         // One client rarely writes, so its reads are not delayed by its own writes.
         let writes = if client == READER { 4 } else { 44 };
         // No watches are added or removed while setWatches is pending.

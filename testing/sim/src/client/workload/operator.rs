@@ -11,7 +11,7 @@ use crate::world::World;
 
 const SESSIONS: &str = "/zookeeper/ostler/sessions";
 /// First feature level that supports restoring a subtree.
-const LEVEL: u32 = 2;
+pub(super) const LEVEL: u32 = 2;
 
 impl World {
     /// Sends a request that only the super user may send. Other clients try as well.
@@ -78,16 +78,20 @@ impl World {
             };
             steps.push(Step { path: path.into(), act });
         }
+        self.restore_steps(client, &steps, -1);
+    }
+
+    pub(super) fn restore_steps(&mut self, client: usize, steps: &[Step<'_>], version: i32) {
         let mark = self.next_mark(client);
         let begin = format!("{ANYTHING}/pieces-{}-{}-", mark.connection, mark.number);
-        let bytes = put_back::encode(&steps);
+        let bytes = put_back::encode(steps);
         let (one, other) = bytes.split_at(bytes.len() / 2);
         for (number, piece) in [one, other].into_iter().enumerate() {
             let path = put_back::piece(&begin, number);
             self.request(client, Purpose::Write(None), &Request::Create(create(&path, piece, EPHEMERAL)));
         }
         let path = put_back::PATH.into();
-        let set = Request::SetData { path, data: Some(begin.as_bytes()), version: -1 };
+        let set = Request::SetData { path, data: Some(begin.as_bytes()), version };
         self.request(client, Purpose::PutBack, &set);
     }
 

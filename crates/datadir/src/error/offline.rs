@@ -53,6 +53,9 @@ pub enum RecoverError {
     /// The log cannot be applied.
     #[error(transparent)]
     Log(#[from] ostler_engine::CoreError),
+    /// The zxid space is exhausted.
+    #[error("the last zxid {0} is too large: no zxids remain above those that clients have seen")]
+    Zxid(ostler_types::Zxid),
     /// Verification of the written data failed.
     #[error("the new data differs from what was written: digest {found:016x}, not {expected:016x}")]
     Differs {

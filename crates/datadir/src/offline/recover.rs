@@ -25,6 +25,7 @@ use serde::Serialize;
 
 use super::check::status_of_stopped;
 use super::owner::Owner;
+use super::restore::{end_sessions, skip_lost_zxids};
 use crate::completeness::{Completeness, DirStatus, LogEnd};
 pub use crate::error::RecoverError;
 use crate::lost_data;
@@ -246,6 +247,7 @@ impl Survivor {
     /// # Errors
     /// A write failed. Either the old data is unchanged, or the next run completes the recovery.
     pub fn found_new_cluster(self) -> Result<NewCluster, RecoverError> {
+        self.fence_old_clients()?;
         let swap = SwapDirs::new(&self.config.data_dir, &self.config.data_log_dir);
         swap.clear()?;
         let identity = recovery::new_identity().succeeding(self.old.cluster_id);
@@ -263,6 +265,7 @@ impl Survivor {
             .collect()
         };
         self.state.write().reset_membership(members);
+        self.state.write().renew_boots(random_id() as u32);
         let digest = self.write(identity)?;
         let found = self.read_back(identity)?;
         if found != digest {
@@ -276,6 +279,17 @@ impl Survivor {
         let done = swap.finish(&mark)?;
         drop(self.locked);
         Ok(done)
+    }
+
+    /// Skips zxids and ends the sessions, as a restore does (decision 10). Even data that looks complete may be an old
+    /// copy.
+    fn fence_old_clients(&self) -> Result<(), RecoverError> {
+        let mut state = self.state.write();
+        if !skip_lost_zxids(&mut state, self.report.time_ms as u64) {
+            return Err(RecoverError::Zxid(state.last_zxid()));
+        }
+        end_sessions(&mut state);
+        Ok(())
     }
 
     /// Keeps the old secret: joining servers may have received it from a server of the old cluster that still runs.
@@ -455,7 +469,7 @@ impl fmt::Display for RecoverReport {
         }
         writeln!(
             f,
-            "It becomes the only server of a new cluster.\n\
+            "It becomes the only server of a new cluster. All sessions expire, with their ephemeral znodes.\n\
              LOST: every write that the other servers acknowledged without this one, that is, everything \
              after zxid {}.\n\
              Servers of the old cluster cannot join the new one with the data they have. Make sure that none of them \

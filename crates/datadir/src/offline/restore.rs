@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use ostler_diagnosis::counted;
 use ostler_node::DataError;
 use ostler_platform::clock;
+use ostler_platform::random::random_id;
 use ostler_storage::{RealDisk, SnapshotError, SnapshotInfo, SnapshotReader};
 use ostler_tree::{Command, EndCause, EndCondition, Outcome, State};
 use ostler_types::{SessionId, Slot, Zxid};
@@ -170,11 +171,10 @@ fn create_data_dir(
     progress: Tell<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let snapshot_zxid = state.last_zxid();
-    let zxid = first_unused_zxid(snapshot_zxid, created_ms, clock::wall_ms() as u64);
-    let raised = zxid.map(|zxid| state.apply(&Command::Bootstrap { zxid }, None));
-    if !matches!(raised, Some(Outcome::Bootstrapped { .. })) {
+    if !skip_lost_zxids(&mut state, created_ms) {
         return Err(RestoreError::Zxid(snapshot_zxid));
     }
+    state.renew_boots(random_id() as u32);
     let ephemerals = state.ephemeral_count();
     let ended_sessions = if options.keep_sessions { 0 } else { end_sessions(&mut state) };
     // Drop the old cluster's members.
@@ -208,7 +208,16 @@ pub(crate) fn first_unused_zxid(zxid: Zxid, created_ms: u64, now_ms: u64) -> Opt
     i64::try_from(epoch).ok()?.checked_mul(1 << 32).map(Zxid)
 }
 
-fn end_sessions(state: &mut State) -> usize {
+/// Continues above every zxid that the old cluster can have issued since `saved_ms`. Returns `false` if none remains.
+pub(super) fn skip_lost_zxids(state: &mut State, saved_ms: u64) -> bool {
+    // A state without transactions has no time.
+    let saved_ms = saved_ms.max(EPOCH_ORIGIN_SECONDS * 1000);
+    let zxid = first_unused_zxid(state.last_zxid(), saved_ms, clock::wall_ms() as u64);
+    let raised = zxid.map(|zxid| state.apply(&Command::Bootstrap { zxid }, None));
+    matches!(raised, Some(Outcome::Bootstrapped { .. }))
+}
+
+pub(super) fn end_sessions(state: &mut State) -> usize {
     let sessions: Vec<(SessionId, Slot)> = state.sessions().map(|(id, row)| (id, row.server)).collect();
     for &(session, owner) in &sessions {
         let end = Command::EndSession {

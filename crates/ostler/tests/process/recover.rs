@@ -14,11 +14,11 @@ fn recover(data: &str, more: &[&str]) -> std::process::Output {
 fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "standaloneEnabled=false");
-    let session = block_on(async {
+    let token = block_on(async {
         let client = ensemble.client(1).await;
         client.create("/kept", b"v", &open_acl(), CreateMode::Persistent).await.unwrap();
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
-        client.session().clone()
+        client.exists("/mine", false).await.unwrap().unwrap().czxid
     });
     let directory = ensemble.data_dir(1);
     let data = directory.to_str().unwrap().to_owned();
@@ -44,12 +44,12 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     ensemble.wait_for_mode(1, &["leader"]);
     assert_eq!(ensemble.members(1), [1]);
     block_on(async {
-        let resume = Some(session);
-        let options = ostler_client::connection::ConnectOptions { resume, ..Default::default() };
-        let client = ensemble.connect(1, options).await;
+        let client = ensemble.client(1).await;
         assert_eq!(client.get_data("/kept", false).await.unwrap().0.unwrap(), b"v");
-        assert!(client.exists("/mine", false).await.unwrap().is_some(), "sessions survive");
+        assert!(client.exists("/mine", false).await.unwrap().is_none(), "its session has ended");
         client.create("/new", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        let next = client.exists("/new", false).await.unwrap().unwrap().czxid;
+        assert!((next.0 - token.0) >> 32 > 1_000, "the survivor may have missed elections: {token}, {next}");
     });
     // A server with an empty disk is added, and one with old data is rejected.
     ensemble.start(3);

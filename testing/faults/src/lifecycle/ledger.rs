@@ -110,6 +110,10 @@ impl Ledger {
 
 impl Era {
     fn check(&self, tree: &Tree, paths: &Paths) -> Result<()> {
+        // A restore may lose writes, but does not excuse two holders before it.
+        if let Some(violation) = lock::check_order(&self.lock_writes).violations.first() {
+            return Err(Check::Lock.broken(violation));
+        }
         let is_durable = |at: u64| self.backup.is_none_or(|backup| at < backup);
         let (mut creates, mut lock_writes) = (self.creates.clone(), self.lock_writes.clone());
         for create in &mut creates {
@@ -150,6 +154,19 @@ mod tests {
         ledger.revert_to(5);
         assert!(ledger.check(&tree(&["before"])).is_ok());
         assert!(ledger.check(&tree(&["after"])).is_err());
+    }
+
+    #[test]
+    fn a_restore_does_not_hide_two_holders() {
+        let mut ledger = Ledger::default();
+        for (token, version) in [(2, 1), (1, 2)] {
+            ledger.record_lock_write(
+                0,
+                lock::Write { token, value: String::new(), invoked: 6, returned: Some((7, version)) },
+            );
+        }
+        ledger.revert_to(5);
+        assert!(ledger.check(&tree(&[])).unwrap_err().to_string().contains("a token after a higher one"));
     }
 
     #[test]

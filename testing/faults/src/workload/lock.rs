@@ -110,21 +110,10 @@ async fn hold(session: &mut Session<'_>, root: &str, worker: u32, name: &str, to
 
 /// Checks the history of a round against the final tree.
 pub fn check_history(history: &[Write], tree: &Tree, root: &str) -> CheckResult {
-    let mut judged = CheckResult::default();
-    let mut answered: BTreeMap<i32, &Write> = BTreeMap::new();
-    let mut unknown = 0;
-    for write in history {
-        match write.returned {
-            Some((_, version)) => {
-                if let Some(other) = answered.insert(version, write) {
-                    judged
-                        .violation(format!("lock: one version of the resource for {other:?} and {write:?}"));
-                }
-            }
-            None => unknown += 1,
-        }
-    }
-    judged.checked = answered.len() as u64;
+    let mut judged = check_order(history);
+    let answered: BTreeMap<i32, &Write> =
+        history.iter().filter_map(|write| Some((write.returned?.1, write))).collect();
+    let unknown = history.iter().filter(|write| write.returned.is_none()).count() as i64;
     let Some((data, stat)) = tree.get(&resource(root)) else {
         judged.violation("lock: the resource is gone".into());
         return judged;
@@ -144,6 +133,24 @@ pub fn check_history(history: &[Write], tree: &Tree, root: &str) -> CheckResult 
     if !is_known || last.is_some_and(|write| write.value != value) {
         judged.violation(format!("lock: the resource holds {value:?}, not the last write: {last:?}"));
     }
+    if let Some((_, write)) = answered.last_key_value().filter(|&(&version, _)| version > stat.version) {
+        judged.violation(format!("lock: the resource has version {}, and has lost {write:?}", stat.version));
+    }
+    judged
+}
+
+/// Checks the acknowledged writes against each other.
+pub fn check_order(history: &[Write]) -> CheckResult {
+    let mut judged = CheckResult::default();
+    let mut answered: BTreeMap<i32, &Write> = BTreeMap::new();
+    for write in history {
+        if let Some((_, version)) = write.returned
+            && let Some(other) = answered.insert(version, write)
+        {
+            judged.violation(format!("lock: one version of the resource for {other:?} and {write:?}"));
+        }
+    }
+    judged.checked = answered.len() as u64;
     let in_order: Vec<&Write> = answered.into_values().collect();
     for pair in in_order.windows(2) {
         if pair[0].token > pair[1].token {
@@ -202,6 +209,12 @@ mod tests {
         assert!(judged(&history, "x", 2)[0].contains("not the last write"));
         let twice = [write(1, "a", 0, Some((5, 1))), write(2, "b", 6, Some((9, 1)))];
         assert!(judged(&twice, "b", 1)[0].contains("one version"));
+    }
+
+    #[test]
+    fn a_write_of_unknown_outcome_does_not_hide_a_lost_one() {
+        let history = [write(1, "a", 0, None), write(1, "b", 6, Some((9, 2)))];
+        assert!(judged(&history, "a", 1)[0].contains("has lost"));
     }
 
     #[test]

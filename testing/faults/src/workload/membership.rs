@@ -21,7 +21,7 @@ pub struct Member {
     pub invoked: u64,
     /// When its creation was acknowledged.
     pub created: Option<u64>,
-    /// Invocation time of the session's last answered request.
+    /// The znode must exist until this time: a timeout after the last answered request was sent, unless the member leaves earlier.
     pub alive: u64,
     /// Time at which the session was reported expired or its close was acknowledged.
     pub ended: Option<u64>,
@@ -68,9 +68,13 @@ pub async fn be_member(session: Session<'_>, root: &str, worker: u32, history: &
         while !world.is_over() && world.now() < leave_at && stay(&mut session, me, &mut member).await {
             session.rest(50..250).await;
         }
+        let mut left = world.now();
         if member.ended.is_none() {
             match session.rng.u8(..3) {
-                0 => vanish(&mut session, me, &mut member).await,
+                0 => {
+                    vanish(&mut session, me, &mut member).await;
+                    left = world.now();
+                }
                 // The next znode will belong to the same session.
                 1 => _ = remove(&mut session, &path, me, &mut member).await,
                 _ => {
@@ -79,6 +83,7 @@ pub async fn be_member(session: Session<'_>, root: &str, worker: u32, history: &
                 }
             }
         }
+        member.alive = member.alive.min(left);
         history.borrow_mut().members.push(member);
     }
     session.close().await;
@@ -99,7 +104,8 @@ fn note(
     answered: Option<u64>,
 ) -> bool {
     if asked == me {
-        member.alive = member.alive.max(answered.unwrap_or(0));
+        let timeout = session.world.session_timeout.as_nanos() as u64;
+        member.alive = member.alive.max(answered.map_or(0, |sent| sent + timeout));
         return true;
     }
     member.ended = session.last_expired.filter(|expired| expired.session == me).map(|Expired { at, .. }| at);
@@ -119,6 +125,9 @@ async fn remove(session: &mut Session<'_>, path: &str, me: SessionId, member: &m
     let call = session.call(async |client| client.delete(path).await).await;
     match call.answer {
         Answer::Done(()) if call.session == me => member.ended = Some(call.returned),
+        Answer::Refused(ErrorCode::NoNode) if call.session == me && member.created.is_some() => {
+            session.world.violate(format!("membership: {member:?} is missing while its session lives"));
+        }
         Answer::Refused(ErrorCode::NoNode) | Answer::Done(()) | Answer::Unknown | Answer::NotSent => {}
         Answer::Refused(code) => super::expected(session.world, code),
     }

@@ -114,7 +114,7 @@ pub const CASES: &[(&str, &str)] = &[
     (
         "outage-half-timeout",
         "--libraries --idle 22s --condition outage:at=2s,for=3s,every=7500ms \
-         --seconds 24 --timeout 6 --goal connected",
+         --condition slow-disk:sync=300ms,at=1s --seconds 24 --timeout 6 --goal connected",
     ),
 ];
 

@@ -111,7 +111,7 @@ mod tests {
     fn periods(changes: &[u64]) -> Periods {
         let mut periods = Periods::default();
         for (index, &second) in changes.iter().enumerate() {
-            periods.set(index % 2 == 0, Duration::from_secs(second));
+            periods.set(index.is_multiple_of(2), Duration::from_secs(second));
         }
         periods
     }

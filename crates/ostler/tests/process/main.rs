@@ -8,6 +8,7 @@ mod client_operations;
 mod client_sessions;
 mod container;
 mod content;
+mod counters;
 mod default_server;
 mod deletions;
 mod descriptors;

@@ -20,7 +20,7 @@ pub(crate) struct Backlog {
     /// Number and size of each round, oldest first.
     rounds: VecDeque<(u64, usize)>,
     bytes: usize,
-    is_out_of_space: bool,
+    pub(crate) is_out_of_space: bool,
 }
 
 impl Backlog {

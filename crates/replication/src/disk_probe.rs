@@ -1,7 +1,7 @@
 //! Postpones an election that would take longer than the silence that causes it. All times are in ticks.
 //!
 //! An election needs at least three fsyncs in a row, and cannot be called off once a term has begun. An idle node does not know how
-//! long they take. So a voter that misses its leader, and a leader that misses its quorum, first time one write. They keep their roles
+//! long they take. So a voter that misses its leader, and a leader that misses its quorum, first time their disks. They keep their roles
 //! until the silence has lasted as long as an election on such disks would.
 
 use std::collections::BTreeMap;
@@ -14,6 +14,8 @@ use crate::Replicator;
 const ELECTION_FSYNCS: u64 = 5;
 /// The longest wait, in election timeouts. With the default timing that is 10 s, as in ZooKeeper's sample configuration.
 const MAX_TIMEOUTS: u64 = 25;
+/// The first write may have waited for a backlog or a single stall, so a slow one is repeated.
+const SAMPLES: usize = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Write {
@@ -24,9 +26,6 @@ enum Write {
         round: u64,
         at: u64,
     },
-    Done {
-        took: u64,
-    },
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +33,8 @@ pub(crate) struct DiskProbe {
     /// The last contact with each node.
     heard: BTreeMap<u64, u64>,
     write: Write,
+    /// The durations of the writes in this silence.
+    samples: Vec<u64>,
 }
 
 impl DiskProbe {
@@ -65,7 +66,8 @@ impl DiskProbe {
         if let Write::Submitted { round, at } = self.write
             && round <= number
         {
-            self.write = Write::Done { took: now - at };
+            self.write = Write::None;
+            self.samples.push(now - at);
         }
     }
 }
@@ -75,20 +77,20 @@ impl Replicator {
     pub(crate) fn postpone_election(&mut self) {
         let timeout = self.settings.election_ticks as u64;
         let silence = self.last_contact().map_or(0, |at| self.ticks() - at);
-        let wait = match self.disk_probe.write {
-            _ if silence < (timeout + self.settings.heartbeat_ticks as u64).div_ceil(2) => {
-                self.disk_probe.write = Write::None;
-                return;
-            }
-            Write::None => {
-                self.disk_probe.write = Write::Wanted;
-                return;
-            }
-            Write::Wanted | Write::Submitted { .. } => u64::MAX,
-            Write::Done { took } => ELECTION_FSYNCS * took,
-        };
+        let (election_tick, probe) = (self.election_tick(), &mut self.disk_probe);
+        if silence < (timeout + self.settings.heartbeat_ticks as u64).div_ceil(2)
+            || self.backlog.is_out_of_space
+        {
+            probe.write = Write::None;
+            return probe.samples.clear();
+        }
+        let wait =
+            probe.samples.iter().map(|took| ELECTION_FSYNCS * took).fold(MAX_TIMEOUTS * timeout, u64::min);
         // The timer needs up to one more timeout afterwards. Below its minimum, the library also ignores other candidates.
-        if silence + timeout * self.election_tick() < wait.min(MAX_TIMEOUTS * timeout) {
+        if silence + timeout * election_tick < wait {
+            if probe.write == Write::None && probe.samples.len() < SAMPLES {
+                probe.write = Write::Wanted;
+            }
             let elapsed = &mut self.node.raft.election_elapsed;
             *elapsed = self.settings.election_ticks.saturating_sub(2).min(*elapsed);
         }

@@ -303,13 +303,17 @@ fn an_unapplied_membership_change_prevents_another_and_a_campaign() {
     assert_eq!(node.node.raft.state, StateRole::Follower);
 }
 
-/// Returns the number of ticks for which an isolated node keeps its leader, if its disk has just become this slow.
-fn ticks_with_leader(node: &mut Replicator, fsync_ticks: u64) -> u64 {
+/// Returns the number of ticks for which an isolated node keeps its leader, if its next two fsyncs take this long.
+fn ticks_with_leader(node: &mut Replicator, fsync_ticks: [u64; 2]) -> u64 {
+    let mut fsync_ticks = fsync_ticks.into_iter();
     let mut rounds = std::collections::VecDeque::new();
     let has_none = |&tick: &u64| {
         node.tick();
         while let Some(output) = node.poll() {
-            rounds.push_back((output.number, tick + if output.must_sync { fsync_ticks } else { 0 }));
+            rounds.push_back((
+                output.number,
+                tick + if output.must_sync { fsync_ticks.next().unwrap() } else { 0 },
+            ));
         }
         while let Some((round, _)) = rounds.pop_front_if(|(_, due)| *due <= tick) {
             node.persisted(round);
@@ -321,10 +325,16 @@ fn ticks_with_leader(node: &mut Replicator, fsync_ticks: u64) -> u64 {
 
 #[test]
 fn a_silence_that_is_shorter_than_an_election_ends_no_term() {
-    for (fsync_ticks, expected) in [(0, 8..=16), (10, 42..=52), (40, 192..=202), (100, 192..=202)] {
+    for (fsync_ticks, expected) in [
+        ([0, 0], 8..=17),
+        ([10, 10], 42..=52),
+        ([40, 40], 192..=202),
+        ([60, 60], 192..=202),
+        ([40, 0], 46..=57),
+    ] {
         for mut node in led_by_first(3) {
             let ticks = ticks_with_leader(&mut node, fsync_ticks);
-            assert!(expected.contains(&ticks), "{}, fsyncs of {fsync_ticks}: {ticks}", node.node_id());
+            assert!(expected.contains(&ticks), "{}, fsyncs of {fsync_ticks:?}: {ticks}", node.node_id());
         }
     }
 }

@@ -186,6 +186,11 @@ impl Relay {
                 if self.link.is_serving() {
                     self.advance_position(zxid);
                 }
+                // The server has accepted the session, and waits for a disk. A direct client would be connected.
+                if self.link.is_attaching {
+                    let give_up_at = now + self.session_timeout() * 2 / 3;
+                    self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
+                }
                 self.link.is_attaching &= zxid == Zxid::ZERO;
                 self.finish_resume(now);
             }
@@ -199,7 +204,7 @@ impl Relay {
     /// Passes on the reply to a client's request. `frame` may be only its start.
     fn handle_reply(&mut self, header: ReplyHeader, frame: &[u8], now: MonoTime) -> Result<(), CloseReason> {
         let Some(request) = self.requests.oldest().filter(|request| request.xid == header.xid) else {
-            return self.handle_overtaking_reply(header, frame, now);
+            return self.handle_overtaking_reply(header, frame);
         };
         if !self.accept_replayed_read(header.zxid) {
             self.refused(CloseReason::HistoryUnavailable, now);
@@ -212,12 +217,7 @@ impl Relay {
         Ok(())
     }
 
-    fn handle_overtaking_reply(
-        &mut self,
-        header: ReplyHeader,
-        frame: &[u8],
-        now: MonoTime,
-    ) -> Result<(), CloseReason> {
+    fn handle_overtaking_reply(&mut self, header: ReplyHeader, frame: &[u8]) -> Result<(), CloseReason> {
         match header.xid {
             // Servers of release 0.5 send these without a request.
             Xid::PING if header.zxid == UNSOLICITED_ZXID => {}
@@ -226,9 +226,6 @@ impl Relay {
                 // During a move, the server may be ahead of the events that the replay has delivered.
                 if self.link.is_serving() {
                     self.advance_position(header.zxid);
-                } else if self.requests.due_pings > 0 {
-                    let give_up_at = now + self.session_timeout() * 2 / 3;
-                    self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
                 }
                 self.emit_pings(self.position.min(header.zxid));
             }

@@ -69,8 +69,7 @@ fn no_request_is_repeated_after_a_refusal_or_a_gap_that_no_server_has_checked() 
 
 #[test]
 fn only_the_pings_of_an_idle_client_are_answered_while_its_move_waits_for_the_attach() {
-    let busy = (vec![delete()], (vec![], Some(CloseReason::NoServer)));
-    for (requests, expected) in [(vec![], (vec![8, 16, 24, 32, 40], None)), busy] {
+    for (requests, expected) in [(vec![], vec![8, 16, 24, 32, 40]), (vec![delete()], vec![])] {
         let mut relay = established(NOW);
         send(&mut relay, &requests);
         forwarded(&mut relay);
@@ -78,7 +77,7 @@ fn only_the_pings_of_an_idle_client_are_answered_while_its_move_waits_for_the_at
         let mut told = Vec::new();
         for step in 1..=40 {
             let now = NOW + Millis(250) * step;
-            if step % 8 == 0 && relay.close_reason().is_none() {
+            if step % 8 == 0 {
                 send(&mut relay, &[Request::Ping]);
                 assert_eq!(forwarded(&mut relay).1.last(), Some(&OpCode::Ping));
                 relay.server_sent(&early_ping(UNSOLICITED_ZXID), now);
@@ -90,7 +89,7 @@ fn only_the_pings_of_an_idle_client_are_answered_while_its_move_waits_for_the_at
             told.extend((!relay.to_client().is_empty()).then_some(step));
             relay.wrote_to_client(relay.to_client().len(), now);
         }
-        assert_eq!((told, relay.close_reason()), expected);
+        assert_eq!((told, relay.close_reason()), (expected, None));
     }
 }
 

@@ -328,7 +328,15 @@ mod tests {
     fn the_leader_cleans_when_the_interval_is_over() {
         let state = state(true);
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, MonoTime::ZERO);
+        let mut leader = Leader::new(
+            Slot(1),
+            state.settings(),
+            cleaner,
+            &expiry,
+            Default::default(),
+            &state,
+            MonoTime::ZERO,
+        );
         let (state, mut batch) = (parking_lot::RwLock::new(state), BatchBuilder::default());
         for (now, is_due) in [(59_999, false), (60_000, true)] {
             leader.tick(&state, None, true, MonoTime(now), after(2 * HOUR_MS));

@@ -455,9 +455,17 @@ impl Core {
 
     /// Accepts a frontend's commands, handshakes and session activity.
     pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
-        let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
-            requests;
+        let FrontendRequests {
+            frontend,
+            commands,
+            mut handshakes,
+            touches,
+            heard_through,
+            barrier,
+            installs,
+        } = requests;
         self.contact.heard(frontend, touches, heard_through, barrier);
+        self.chain_resumes(&mut handshakes, now);
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
 

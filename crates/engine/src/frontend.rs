@@ -370,12 +370,13 @@ impl Frontend {
             return None;
         }
         let touches = if report {
-            self.assess_connections(now);
+            let mut waiting = self.assess_connections(now);
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
-            let (waiting, recorder) = (self.waiting_connections(), &*self.settings.recorder);
+            waiting.extend(self.flow.paused());
+            let recorder = &*self.settings.recorder;
             let touches =
                 self.heartbeats.take_report(&mut self.connections, (&waiting, recorder), heard_through, now);
             for id in waiting {
@@ -396,17 +397,6 @@ impl Frontend {
             barrier: self.request_barrier(),
             installs: self.installs,
         })
-    }
-
-    /// Returns the connections that are not read, or that wait for a long command. Some libraries send no ping while they wait.
-    fn waiting_connections(&self) -> Vec<ConnId> {
-        let mut waiting = self.flow.paused().to_vec();
-        if self.inbox.has_suspended_command() {
-            let others =
-                self.connections.iter().filter(|it| it.flow.paused().is_none() && it.awaits_replies());
-            waiting.extend(others.map(|connection| connection.token.id));
-        }
-        waiting
     }
 
     /// Asserts the invariants of all parts, once per event loop iteration. A large frontend skips iterations in proportion

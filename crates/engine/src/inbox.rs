@@ -105,7 +105,6 @@ pub struct Inbox {
     /// Whether the waiting publications were already there at the last [check](Self::is_unread).
     is_checked: AtomicBool,
     watching: AtomicBool,
-    has_suspended_command: AtomicBool,
     queue: Mutex<VecDeque<Publication>>,
     /// The frontend takes the state's read lock through this.
     pub(crate) turnstile: Arc<Turnstile>,
@@ -135,15 +134,6 @@ impl Inbox {
 
     pub(crate) fn set_watching(&self, watching: bool) {
         self.watching.store(watching, Ordering::Relaxed);
-    }
-
-    /// Whether a long command delays the replies to all writes.
-    pub(crate) fn has_suspended_command(&self) -> bool {
-        self.has_suspended_command.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_has_suspended_command(&self, value: bool) {
-        self.has_suspended_command.store(value, Ordering::Relaxed);
     }
 
     /// Whether the publications that were pending at the previous call still are.

@@ -472,7 +472,7 @@ mod tests {
     use ostler_fairness::{Class, TenantUse, Ticket};
     use ostler_tree::Command;
     use ostler_types::member::ServerSpec;
-    use ostler_types::{ErrorCode, Generation, NodeId, Sequence, Slot, WriteId};
+    use ostler_types::{ErrorCode, Generation, NodeId, Sequence, WriteId};
 
     fn frames() -> Vec<PeerFrame> {
         let mut commands = CommandBuffer::default();

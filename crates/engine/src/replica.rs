@@ -728,14 +728,12 @@ impl Replica {
             }
             let (changes, is_audited) = (std::mem::take(&mut self.changes), guard.is_audited);
             self.suspended = Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes }));
-            self.share_suspension();
             return Ok(false);
         };
         guard.pack(&mut self.changes);
         let packed = guard.take_packed();
         self.audit(audited, &outcome, packed.as_ref());
         if guard.take_has_paused() {
-            self.share_suspension();
             self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
         }
         let state = &*guard.state;
@@ -1077,7 +1075,6 @@ impl Replica {
         self.checkpoints.clear();
         self.auth_cache = AuthCache::default();
         let was_suspended = self.suspended.take().is_some();
-        self.share_suspension();
         for items in &mut self.published {
             items.push(Published::StateReplaced);
             items.extend(was_suspended.then_some(Published::CommandCompleted));

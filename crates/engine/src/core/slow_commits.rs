@@ -9,6 +9,7 @@ use ostler_types::{LogIndex, Term};
 use super::Core;
 use crate::batch::ends_and_attaches;
 use crate::peer::{PeerFrame, RECEIVED_VERSION};
+use crate::replica::Handshake;
 
 /// A commit is overdue after this time.
 const OVERDUE_MS: Millis = Millis(200);
@@ -20,15 +21,23 @@ const STALLED_MS: Millis = Millis(1_000);
 pub(super) struct CommitTimer {
     /// The entry, and the time since which it is in the log.
     oldest: Option<(LogIndex, MonoTime)>,
+    /// Whether the previous entry was overdue.
+    was_overdue: bool,
     /// Whether this iteration proposes, however many rounds are in flight. That includes expiries, which would otherwise wait for as
     /// long as resumes keep arriving.
     pub(super) must_propose: bool,
 }
 
 impl CommitTimer {
+    fn is_slow(&self, now: MonoTime) -> bool {
+        self.oldest.is_some_and(|(_, since)| self.was_overdue || now.since(since) >= OVERDUE_MS)
+    }
+
     /// Returns the time for which the entry has waited for its commit.
     fn observe(&mut self, committed: LogIndex, last: LogIndex, now: MonoTime) -> Millis {
-        self.oldest.take_if(|(index, _)| *index <= committed);
+        if let Some((_, since)) = self.oldest.take_if(|(index, _)| *index <= committed) {
+            self.was_overdue = now.since(since) >= OVERDUE_MS;
+        }
         if committed < last { now.since(self.oldest.get_or_insert((last, now)).1) } else { Millis::ZERO }
     }
 }
@@ -52,6 +61,16 @@ impl Core {
             let term = self.replicator.term();
             self.broadcast(RECEIVED_VERSION, &PeerFrame::Received { term, index });
             self.accept_resumes(term, index);
+        }
+    }
+
+    /// Lets a client resume again while its previous attach waits for a slow commit.
+    pub(super) fn chain_resumes(&self, handshakes: &mut [Handshake], now: MonoTime) {
+        if handshakes.iter().any(|handshake| matches!(handshake, Handshake::Attach { .. }))
+            && self.commit_timer.is_slow(now)
+            && let Some(entries) = self.replicator.entries(self.applied, self.replicator.last_index())
+        {
+            self.replica.follow_attaches(handshakes, ends_and_attaches(&entries, self.budget.done));
         }
     }
 

@@ -409,6 +409,14 @@ impl Connection {
             && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
     }
 
+    /// Whether the server owes the next step. Some libraries send no ping meanwhile. A refused request does not count, because it may wait
+    /// for ever.
+    pub(super) fn waits_for_server(&self) -> bool {
+        self.has_sent_all()
+            && (self.is_attaching() || !self.queue().is_empty())
+            && !self.refusals.is_delayed()
+    }
+
     /// Whether the session is established and open, and no output is pending.
     pub(super) fn has_sent_all(&self) -> bool {
         matches!(self.phase, Phase::Established) && self.end.is_none() && self.output.len() == 0

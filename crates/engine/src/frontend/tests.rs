@@ -253,20 +253,23 @@ fn an_extended_lease_answers_pings_and_takes_writes_while_reads_wait_for_a_barri
 }
 
 #[test]
-fn a_client_that_waits_for_a_long_command_gets_no_reply_and_keeps_its_session() {
-    let (mut frontend, inbox, ids @ [waiting, idle]) = with_sessions();
+fn a_client_that_waits_for_a_commit_gets_no_reply_and_keeps_its_session() {
+    let (mut frontend, _inbox, ids @ [waiting, idle, interrupted]) = with_sessions();
     send(&mut frontend, waiting, &Request::Delete { path: "/a".into(), version: -1 }, START);
-    frontend.take_requests(START, START + Millis(100));
-    inbox.set_has_suspended_command(true);
-    for now in (1..=9).map(|second| START + Millis(1_000) * second) {
+    frontend.receive(interrupted, &[0, 0], START);
+    let mut touches = Vec::new();
+    for now in (1..=90).map(|step| START + Millis(100) * step) {
         frontend.settings.lease.renew(now);
         frontend.tick(now);
-        assert_eq!(
-            frontend.take_requests(now, now).unwrap().touches,
-            [(frontend.connections[waiting].session, now)]
-        );
-        assert_eq!(ids.map(|id| take_output(&mut frontend, id)), [0, 0]);
+        touches.extend(frontend.take_requests(now, now).unwrap().touches);
+        assert_eq!(ids.map(|id| take_output(&mut frontend, id)), [0; 3]);
     }
+    let is_active = |id| {
+        touches
+            .iter()
+            .any(|&(session, at)| frontend.session_of(id) == Some(session) && at > START + Millis(8_000))
+    };
+    assert_eq!(ids.map(is_active), [true, false, false]);
     for (id, end) in [(waiting, None), (idle, Some(ConnectionEnd::TimedOut))] {
         send(&mut frontend, id, &Request::Ping, START + Millis(9_000));
         assert_eq!(frontend.end_of(id), end);

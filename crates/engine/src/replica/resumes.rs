@@ -3,9 +3,10 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_fairness::SessionWork;
-use ostler_types::SessionId;
+use ostler_tree::{SecretChange, State};
+use ostler_types::{Generation, SessionId};
 
-use super::Replica;
+use super::{Handshake, Replica};
 use crate::command::{Key, key_in_log};
 use crate::inbox::Published;
 
@@ -14,19 +15,31 @@ impl Replica {
         self.pending.handshakes(SessionWork::Resume.stream(self.slot)).any(|(_, _, is_accepted)| !is_accepted)
     }
 
+    /// Lets new resumes follow the attaches among `next`, which are older. They would otherwise be refused, and only after a commit.
+    pub(crate) fn follow_attaches<'e>(
+        &self,
+        handshakes: &mut [Handshake],
+        next: impl Iterator<Item = (SessionId, &'e [u8])>,
+    ) {
+        let attaches = successful_attaches(&self.state.read(), next);
+        for handshake in handshakes {
+            // A proxy's fence and a change of the secret were checked against the applied state.
+            if let Handshake::Attach { session, seen, secret: SecretChange::None, .. } = handshake {
+                while attaches.contains_key(&(*session, *seen)) {
+                    *seen = seen.next();
+                }
+            }
+        }
+    }
+
     /// Notifies the connections whose attach will succeed if these ends and attaches are the next ones to be applied.
     pub(crate) fn accept_resumes<'e>(&mut self, next: impl Iterator<Item = (SessionId, &'e [u8])>) {
-        // Only the first command for a session finds it as it is now.
-        let mut first = HashMap::<_, _, FixedState>::default();
-        for (session, command) in next {
-            first.entry(session).or_insert_with(|| key_in_log(command).map(|(key, _)| key));
-        }
         let state = self.state.read();
+        let mut attaches = successful_attaches(&state, next);
         let resumes = self.pending.handshakes(SessionWork::Resume.stream(self.slot));
         let accepted = resumes.filter_map(|(chunk, key, _)| {
             let Key::Attach(_, session, seen) = key else { return None };
-            let is_first = first.get_mut(&session)?.take_if(|first| *first == key).is_some();
-            (is_first && state.session(session)?.generation == seen).then_some((chunk, session, seen.next()))
+            (attaches.remove(&(session, seen))? == key).then_some((chunk, session, seen.next()))
         });
         let accepted: Vec<_> = accepted.collect();
         let zxid = state.last_zxid();
@@ -42,4 +55,25 @@ impl Replica {
             }
         }
     }
+}
+
+/// Returns the attaches among `next` that are sure to succeed, by their session and the generation that they replace.
+fn successful_attaches<'e>(
+    state: &State,
+    next: impl Iterator<Item = (SessionId, &'e [u8])>,
+) -> HashMap<(SessionId, Generation), Key, FixedState> {
+    let (mut generations, mut attaches) = (HashMap::<_, _, FixedState>::default(), HashMap::default());
+    for (session, command) in next {
+        let current =
+            generations.entry(session).or_insert_with(|| state.session(session).map(|row| row.generation));
+        match key_in_log(command) {
+            Some((key @ Key::Attach(_, _, seen), _)) if *current == Some(seen) => {
+                attaches.insert((session, seen), key);
+                *current = Some(seen.next());
+            }
+            Some((Key::Attach(..), _)) => {}
+            _ => *current = None,
+        }
+    }
+    attaches
 }

@@ -18,9 +18,4 @@ impl Replica {
     pub(crate) fn has_suspended_command(&self) -> bool {
         self.suspended.is_some()
     }
-
-    /// Tells the frontends whether a command is suspended.
-    pub(super) fn share_suspension(&self) {
-        self.inboxes.iter().for_each(|inbox| inbox.set_has_suspended_command(self.has_suspended_command()));
-    }
 }

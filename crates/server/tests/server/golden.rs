@@ -130,8 +130,6 @@ impl Ensemble {
 /// Expected differences in an ensemble, in ZooKeeper as in Ostler: `/zookeeper/config` has a transaction, members and
 /// version -1, and a reconfig depends on permissions.
 const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"];
-/// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
-const OVERTAKEN: &str = "ping-and-xids";
 
 /// Plays each scenario to one server of an ensemble. The next scenario with the same settings reuses the ensemble, unless a session
 /// remains, whose expiry would take a zxid.
@@ -149,7 +147,6 @@ fn an_ensemble_answers_as_recorded(role: &str) {
         match played {
             Ok(report) => frames += report.frames_compared,
             Err(_) if OF_ONE_SERVER.contains(&name.as_str()) => unlike.push(name),
-            Err(_) if name == OVERTAKEN => {}
             Err(failure) => failures.push(format!("{name}: {failure}")),
         }
         if four_letter_word(address, "mntr").unwrap().contains("zk_global_sessions\t0\n") {

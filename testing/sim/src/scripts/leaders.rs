@@ -61,6 +61,24 @@ fn a_short_silence_on_slow_disks_causes_no_election_and_no_disconnect() {
 }
 
 #[test]
+fn a_client_resumes_again_and_again_while_its_first_attach_waits_for_the_disk() {
+    run(3, |run| {
+        let (leader, [slow, lost]) = (run.leader(), run.followers().try_into().unwrap());
+        let session = run.open(&[leader, slow], seconds(15));
+        run.slow_disk(slow, seconds(5), seconds(1));
+        run.kill(lost);
+        for _ in 0..4 {
+            run.disconnect(session, millis(100));
+            let resumed = run.time_until("the resume", |run| run.is_connected(session));
+            assert!(resumed < millis(900) && run.reconnects(session) == 0, "{resumed:?}");
+        }
+        run.write(session);
+        assert_eq!(run.reconnects(session), 4);
+        run.start(lost);
+    });
+}
+
+#[test]
 fn a_slow_disk_delays_no_write() {
     for is_leader in [false, true] {
         run(3, |run| {

@@ -386,8 +386,7 @@ fn the_confirmation_of_a_round_counts_for_those_before_it() {
         world.skip(Millis(30));
     }
     let commit = world.core(1).applied();
-    let now = world.now;
-    world.core(1).confirmed(u64::MAX, commit, now);
+    world.core(1).confirmed(u64::MAX, commit);
     world.settle();
     assert_eq!(contact(&mut world, 1), world.now);
     for node in [2, 3] {

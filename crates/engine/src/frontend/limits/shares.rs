@@ -307,7 +307,7 @@ impl Frontend {
         self.settings.ensemble.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
     }
 
-    /// Lets connections that have long waited for capacity be read once more, so that their pings are answered.
+    /// Lets connections that have long waited for capacity be read once more, for the pings that may overtake.
     pub(in crate::frontend) fn poll_for_pings(&mut self, now: MonoTime) {
         let is_due = |&id: &ConnId| {
             let connection = &self.connections[id];

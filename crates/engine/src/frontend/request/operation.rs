@@ -20,7 +20,7 @@ pub(in crate::frontend) enum Kind {
     Close,
     /// From this server's tree.
     Read,
-    /// Like a read that needs no barrier, or ahead of all requests if the client allows that.
+    /// In order like a read, or ahead of all requests if the client allows that.
     Ping,
     /// Ahead of deferred requests; only the connection's state changes.
     Auth,

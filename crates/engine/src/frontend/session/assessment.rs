@@ -51,16 +51,17 @@ impl Assessment {
 }
 
 impl Frontend {
-    /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report.
-    pub(in crate::frontend) fn assess_connections(&mut self, now: MonoTime) {
+    /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report. Returns the overdue
+    /// connections that wait for this server.
+    pub(in crate::frontend) fn assess_connections(&mut self, now: MonoTime) -> Vec<ConnId> {
         if self.heartbeats.begin_report(now).is_some() {
             // Input that arrived meanwhile may still be unread.
-            return;
+            return Vec::new();
         }
         if now < self.assessment.next_scan {
-            return;
+            return Vec::new();
         }
-        let (mut next_scan, mut changed) = (MonoTime::MAX, Vec::new());
+        let (mut next_scan, mut changed, mut waiting) = (MonoTime::MAX, Vec::new(), Vec::new());
         for connection in self.connections.iter().filter(|c| c.has_replicated_session()) {
             let timeout = Millis::from(connection.timeout_ms);
             let overdue_at = connection.activity.last_heard() + timeout / 2;
@@ -68,6 +69,9 @@ impl Frontend {
             let is_healthy = overdue_at > now && connection.end.is_none();
             if is_healthy || connection.activity.is_final {
                 continue;
+            }
+            if connection.waits_for_server() {
+                waiting.push(connection.token.id);
             }
             // A closing connection stays until its client has read the remaining output.
             let found = match connection.end {
@@ -90,6 +94,7 @@ impl Frontend {
                 self.effects.push(Effect::Probe(id));
             }
         }
+        waiting
     }
 
     /// Returns the time of the last contact if the connection is open and was found to be silent.

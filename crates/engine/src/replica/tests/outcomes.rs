@@ -54,7 +54,8 @@ fn the_end_of_a_session_is_logged_and_recorded_with_its_evidence() {
     let (mut world, client) = World::with_client();
     let (session, state) = (client.last.session, world.replica.state.clone());
     let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
-    let mut leader = Leader::new(Slot(1), &Default::default(), cleaner, &expiry, &state.read(), NOW);
+    let mut leader =
+        Leader::new(Slot(1), &Default::default(), cleaner, &expiry, Default::default(), &state.read(), NOW);
     leader.expiry.observe(NOW + Millis(300));
     (world.leader, world.time_ms) = (Some(leader), 50_000);
     let (condition, cause) = (EndCondition::StillGeneration(Generation(1)), EndCause::Expired);

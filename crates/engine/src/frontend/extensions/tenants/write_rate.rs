@@ -1,7 +1,7 @@
 //! Meters the writes of tenants.
 //!
 //! A write is metered when it is next in its connection's order. Above the rate it is [delayed](crate::frontend::limits::refusals), so it waits
-//! outside the input, where it holds up no ping.
+//! outside the input, where it does not keep pings from being read.
 
 use std::sync::Arc;
 

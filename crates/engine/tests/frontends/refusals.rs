@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use ostler_engine::ConnectionEnd;
 use ostler_tree::{SizeLimits, Tenant};
 use ostler_types::time::Millis;
-use ostler_types::{ErrorCode, Xid};
-use ostler_wire::Request;
+use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::multi::WriteOp;
+use ostler_wire::{ConnectRequest, Request};
 
 use crate::keeper::clickhouse;
 use crate::tenants::{self, add, add_with, tenant};

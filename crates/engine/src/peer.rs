@@ -9,7 +9,7 @@ use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
 use crate::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
-use crate::service::ServiceFrame;
+use crate::service::{ServiceFrame, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 10;
@@ -452,10 +452,6 @@ impl PeerFrame {
         }
         Ok(frame)
     }
-}
-
-pub(crate) fn put_ms(out: &mut BytesMut, time: Millis) {
-    out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }
 
 /// Reads records up to the end of a frame.

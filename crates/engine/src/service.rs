@@ -9,6 +9,7 @@ use ostler_diagnosis::survival::{Fault, Survival};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Term};
 
+pub(crate) use self::frame::put_ms;
 pub use self::frame::{Echo, ServiceFrame};
 pub(crate) use self::gauge::{Gauge, Timer};
 pub(crate) use self::round_trips::RoundTrips;

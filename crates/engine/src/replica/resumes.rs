@@ -1,13 +1,13 @@
 //! Predicts the outcome of this server's attaches from the entries that are not applied yet (invariant 5e).
 
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use ostler_fairness::SessionWork;
 use ostler_tree::{SecretChange, State};
 use ostler_types::{Generation, SessionId};
 
 use super::{Handshake, Replica};
-use crate::command::{Key, key_in_log};
+use crate::command::{Key, key_in_log, timeout_of_attach};
 use crate::inbox::Published;
 
 impl Replica {
@@ -21,7 +21,13 @@ impl Replica {
         handshakes: &mut [Handshake],
         next: impl Iterator<Item = (SessionId, &'e [u8])>,
     ) {
-        let attaches = successful_attaches(&self.state.read(), next);
+        let resumed = handshakes.iter().filter_map(|handshake| match handshake {
+            Handshake::Attach { session, .. } => Some(*session),
+            Handshake::Create { .. } => None,
+        });
+        let resumed: HashSet<_, FixedState> = resumed.collect();
+        let attaches =
+            successful_attaches(&self.state.read(), next.filter(|(session, _)| resumed.contains(session)));
         for handshake in handshakes {
             // A proxy's fence and a change of the secret were checked against the applied state.
             if let Handshake::Attach { session, seen, secret: SecretChange::None, .. } = handshake {
@@ -57,7 +63,7 @@ impl Replica {
     }
 }
 
-/// Returns the attaches among `next` that are sure to succeed, by their session and the generation that they replace.
+/// Returns the attaches among `next` that are sure to succeed and keep the timeout, by their session and the generation that they replace.
 fn successful_attaches<'e>(
     state: &State,
     next: impl Iterator<Item = (SessionId, &'e [u8])>,
@@ -68,8 +74,11 @@ fn successful_attaches<'e>(
             generations.entry(session).or_insert_with(|| state.session(session).map(|row| row.generation));
         match key_in_log(command) {
             Some((key @ Key::Attach(_, _, seen), _)) if *current == Some(seen) => {
-                attaches.insert((session, seen), key);
-                *current = Some(seen.next());
+                // A resume is checked against the applied timeout, so neither it nor a later one may be answered early if that changes.
+                let is_unchanged =
+                    timeout_of_attach(command) == state.session(session).map(|row| row.timeout_ms);
+                attaches.extend(is_unchanged.then_some(((session, seen), key)));
+                *current = is_unchanged.then(|| seen.next());
             }
             Some((Key::Attach(..), _)) => {}
             _ => *current = None,

@@ -5,7 +5,6 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 
 use super::{RoundTrip, ServiceReport, ServiceTimes};
-use crate::peer::put_ms;
 
 /// Lets `node` compute a round trip without a reply of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,4 +93,8 @@ impl ServiceFrame {
         };
         Some(ServiceFrame { clock, echoes, report })
     }
+}
+
+pub(crate) fn put_ms(out: &mut BytesMut, time: Millis) {
+    out.put_u32(time.get().try_into().unwrap_or(u32::MAX));
 }

@@ -116,9 +116,13 @@ fn backups_may_read_only_what_is_applied_and_durable() {
 
 /// Asks `node` to resume a session that was never resumed, on the connection with this serial number.
 fn resume(world: &mut World, node: u64, session: SessionId, serial: u64) {
+    resume_with(world, node, session, serial, 4_000);
+}
+
+fn resume_with(world: &mut World, node: u64, session: SessionId, serial: u64, timeout_ms: u32) {
     let (connection, received) = (ConnToken { id: ConnId(0), serial }, world.now);
     let (seen, secret) = (Generation(1), ostler_tree::SecretChange::None);
-    let attach = Handshake::Attach { connection, session, seen, secret, timeout_ms: 4_000, received };
+    let attach = Handshake::Attach { connection, session, seen, secret, timeout_ms, received };
     world.core(node).replica.receive(FrontendId(0), CommandBuffer::default(), vec![attach], 0, received);
     world.settle();
 }
@@ -153,6 +157,15 @@ fn only_the_first_of_several_resumes_is_accepted_ahead_of_its_commit() {
         resume(&mut world, first, session, 7);
         resume(&mut world, second, session, 8);
         assert_eq!((accepted(&mut world), accepted(&mut world)), (vec![7], vec![]), "{case}");
+    }
+}
+
+#[test]
+fn a_resume_that_changes_the_timeout_waits_for_its_commit() {
+    for (timeout_ms, expected) in [(3_000, vec![]), (4_000, vec![7]), (5_000, vec![])] {
+        let (mut world, session) = without_commits(2);
+        resume_with(&mut world, 1, session, 7, timeout_ms);
+        assert_eq!(accepted(&mut world), expected);
     }
 }
 

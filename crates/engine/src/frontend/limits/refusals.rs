@@ -25,7 +25,7 @@ pub(in crate::frontend) const RESOURCES_EXHAUSTED: ErrorCode = ErrorCode::Thrott
 pub(in crate::frontend) const LIMIT_REACHED: ErrorCode = ErrorCode::QuotaExceeded;
 /// Bounds of the interval between two attempts, which is an eighth of the delay so far.
 pub(in crate::frontend) const RETRY_MS: (Millis, Millis) = (Millis(20), Millis(250));
-/// The longest delay, in session timeouts. Curator's mutex survives one connection loss, and Hadoop's elector two.
+/// The longest delay, in session timeouts. Most libraries give up their connection long before.
 const MAX_TIMEOUTS: u64 = 10;
 
 /// The error codes that a client understands.

@@ -319,7 +319,7 @@ impl Frontend {
         }
     }
 
-    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret or a longer timeout would be lost with it.
+    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret would be lost with it.
     pub(in crate::frontend) fn attach_accepted(
         &mut self,
         token: ConnToken,
@@ -331,8 +331,7 @@ impl Frontend {
         let Some(connection) = self.connections.by_token_mut(token).filter(|it| it.end.is_none()) else {
             return;
         };
-        let logged_ms = state.session(owner.0).map_or(0, |row| row.timeout_ms);
-        if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none() && it.timeout_ms <= logged_ms)
+        if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none())
             && connection.takes_early_response()
         {
             connection.accepted_at = Some(zxid);

@@ -240,17 +240,6 @@ fn an_accepted_attach_gets_nothing_answered_in_a_later_term() {
 }
 
 #[test]
-fn a_longer_timeout_is_not_granted_ahead_of_the_attach() {
-    let (mut frontend, inbox) = frontend();
-    frontend.settings.session_timeout_ms = 2 * TIMEOUT_MS..=2 * TIMEOUT_MS;
-    let id = ask_session(&mut frontend, S, Zxid::ZERO);
-    let (connection, zxid) = (frontend.connections[id].token, frontend.state.read().last_zxid());
-    let accepted = Published::AttachAccepted { connection, session: S, generation: Generation(2), zxid };
-    publish(&mut frontend, &inbox, 5, accepted, START);
-    assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, None));
-}
-
-#[test]
 fn a_lower_limit_on_this_server_does_not_shorten_the_timeout_of_a_session() {
     let (mut frontend, _inbox) = frontend();
     frontend.settings.session_timeout_ms = 100..=TIMEOUT_MS / 2;

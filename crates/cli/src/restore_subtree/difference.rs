@@ -110,6 +110,8 @@ pub(super) fn between<'a>(
         let (next, counted) = (znode.next_number, created.get(&*znode.path).copied().unwrap_or_default());
         match now.get(&znode.path) {
             None if next != counted => difference.steps.push(step(&znode.path, Act::Count { next })),
+            // A Stat does not show that the numbers are used up, but they stay so for the life of the znode.
+            Some((_, stat)) if next < 0 && stat.czxid == znode.stat.czxid => {}
             Some((_, stat)) if next.cast_unsigned() > next_number(stat) + counted.cast_unsigned() => {
                 difference.add(&znode.path, Kind::Counter, Act::Count { next });
             }

@@ -38,6 +38,8 @@ struct Parent {
     /// The number after that of the last sequential child.
     next: u32,
     sequential_children: u32,
+    /// The other children that have no Stat. Among many random names, a few look sequential.
+    other_children: u32,
 }
 
 /// Returns the low 31 bits of a znode's next sequence number. cversion is twice that number minus the number of children.
@@ -54,7 +56,7 @@ impl SequenceNumbers {
         if self.args.reset_counters {
             return;
         }
-        let ending_at = |end| Parent { end, next: 0, sequential_children: 0 };
+        let ending_at = |end| Parent { end, next: 0, sequential_children: 0, other_children: 0 };
         if let Some(stat) = stat.filter(|stat| stat.num_children > 0) {
             self.parents.insert(path.to_owned(), ending_at(stat.cversion.cast_unsigned()));
         }
@@ -62,11 +64,13 @@ impl SequenceNumbers {
         let number = digits.len().checked_sub(10).and_then(|at| digits[at..].parse::<u32>().ok());
         // Without a Stat, a longer number is more likely an id.
         let number = number.filter(|_| stat.is_some() || digits.len() == 10);
-        let Some((number, parent)) = number.zip(parent(path)) else { return };
+        let Some(parent) = parent(path) else { return };
         let parent = self.parents.entry(parent.to_owned()).or_insert_with(|| ending_at(LIKELY_END));
-        if number < parent.end {
+        if let Some(number) = number.filter(|&number| number < parent.end) {
             parent.next = parent.next.max(number + 1);
             parent.sequential_children += 1;
+        } else if stat.is_none() {
+            parent.other_children += 1;
         }
     }
 
@@ -76,8 +80,7 @@ impl SequenceNumbers {
         match gaps().max() {
             Some((_, path)) if gaps().map(|(gap, _)| gap).sum::<u64>() > MAX_SKIPPED => {
                 Err(Failure::Message(format!(
-                    "new sequential names in {path} would be lower than the copied ones, so nothing was changed: use \
-                 `ostler snapshot restore-subtree`, which keeps counters, or accept that with --reset-counters"
+                    "new sequential names in {path} would be lower than the copied ones, so nothing was changed: accept that with --reset-counters"
                 )))
             }
             _ => Ok(()),
@@ -109,6 +112,25 @@ impl SequenceNumbers {
 
 impl Parent {
     fn gap(&self) -> u32 {
-        self.next.saturating_sub(self.sequential_children)
+        if self.other_children > self.sequential_children {
+            0
+        } else {
+            self.next.saturating_sub(self.sequential_children)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_stats_a_minority_of_names_is_not_taken_for_sequential() {
+        let mut numbers = SequenceNumbers::new(CounterArgs { reset_counters: false });
+        let is_accepted = ["/p/ab0987654321", "/p/ab09876543ef", "/p/cd09876543ef"].map(|path| {
+            numbers.add(path, None);
+            numbers.check().is_ok()
+        });
+        assert_eq!(is_accepted, [false, false, true]);
     }
 }

@@ -9,6 +9,8 @@ use ostler_types::Stat;
 
 /// The first number that no name can have. As a stored cversion, it is negative.
 const END: u32 = 1 << 31;
+/// The digits of the names before and after a wrap are at least this. Those of timestamps and of most random numbers are not.
+const NEAR_END: u32 = 2_000_000_000;
 
 #[derive(Default)]
 pub(super) struct SequenceNumbers {
@@ -22,6 +24,10 @@ struct Parent {
     children: i32,
     /// By ZooKeeper's formula, corrected by the names of the children.
     next: u32,
+    /// Whether a name may come from the end of the counter, or from beyond it.
+    has_last_name: bool,
+    /// The names with digits near the end, less those with other digits.
+    near_end: i64,
 }
 
 impl SequenceNumbers {
@@ -34,7 +40,10 @@ impl SequenceNumbers {
         // A count of 0 in a znode whose children have changed has lost its highest bit.
         let next = if twice == 0 && stat.pzxid > stat.czxid { END } else { twice.div_ceil(2) };
         if next > 0 || children > 0 {
-            self.parents.insert(path.to_owned(), Parent { cversion, children, next });
+            self.parents.insert(
+                path.to_owned(),
+                Parent { cversion, children, next, has_last_name: false, near_end: 0 },
+            );
         }
         if let Some((parent, name)) = path.rsplit_once('/')
             && let Some(parent) = self.parents.get_mut(parent)
@@ -45,7 +54,8 @@ impl SequenceNumbers {
 
     /// Calls `set` with each parent and its stored cversion, unless one cannot be determined.
     pub(super) fn for_each(&self, mut set: impl FnMut(&str, i32)) -> Result<(), String> {
-        for (path, &Parent { cversion, children, next }) in &self.parents {
+        for (path, &Parent { cversion, children, next, has_last_name, near_end }) in &self.parents {
+            let next = if has_last_name && near_end > 0 { next | END } else { next };
             if self.is_keeper && cversion < 0 && next > 0 {
                 return Err(format!(
                     "the next sequence number of {path}/ is unknown, because its cversion has overflowed: import the server's files instead"
@@ -64,12 +74,14 @@ impl Parent {
         else {
             return;
         };
-        let Some(number) = digits.parse().ok().filter(|number| (self.next..=END).contains(number)) else {
+        let Ok(number) = digits.parse::<u32>() else { return };
+        self.near_end += if (NEAR_END..=END).contains(&number) { 1 } else { -1 };
+        if !(self.next..=END).contains(&number) {
             return;
-        };
+        }
         let has_wrapped = prefix.ends_with('-') && END - number < self.next;
         if number == END - 1 || has_wrapped {
-            self.next |= END;
+            self.has_last_name = true;
         } else if i64::from(number) < i64::from(self.cversion) {
             self.next = number + 1;
         }
@@ -98,6 +110,8 @@ mod tests {
             (7_i32, &["n0000000006", "at-1700000000", "é123456789"][..]),
             (1_100_000_001, &["n-1100000000"]),
             (i32::MAX, &["n-2147483646"]),
+            (400_000_000, &["at-1800000000"]),
+            (50_000, &["job-2147480000", "job-1234567890", "job-1000000007"]),
             (i32::MIN, &[]),
             (i32::MIN + 1, &["n2147483647"]),
             (i32::MIN + 9, &["n-2147483640"]),

@@ -172,8 +172,11 @@ fn sequence_note(SequenceShortage { is_exhausted, parents }: &SequenceShortage, 
         (named, others) => format!("{} and {} more", named.join(", "), others.len()),
     };
     let (extent, when) = if *is_exhausted { ("used up", "") } else { ("over 93% used", "will ") };
-    let effect =
-        if is_bounded { "fail" } else { "get negative numbers until all members run 0.6.0 or later" };
+    let effect = if is_bounded {
+        "fail"
+    } else {
+        "get negative numbers until all members have reached the leader with 0.6.0 or later"
+    };
     let remedy = match &parents[..] {
         [root] if root == "/" => "create sequential znodes under another parent",
         _ => {

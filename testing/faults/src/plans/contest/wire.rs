@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 const NOTIFICATION: i32 = -1;
-const PING: i32 = -2;
 const SESSION_EXPIRED: i32 = -112;
 /// ConnectionLoss and SessionMoved: the connection no longer serves the session.
 const DETACHED: [i32; 2] = [-4, -118];
@@ -73,8 +72,7 @@ impl Connection {
                 .push(format!("got a reply that it did not ask for at {now:.3?}: xid {xid}"));
             return Some(());
         };
-        // A library that pings while it awaits a reply keeps its pings out of its queue.
-        if position > 0 && xid != PING {
+        if position > 0 {
             let oldest = self.pending[0].0;
             transcript
                 .violations
@@ -114,6 +112,8 @@ fn int(bytes: &[u8], at: usize) -> Option<i32> {
 mod tests {
     use super::*;
 
+    const PING: i32 = -2;
+
     /// Sends a frame each second, byte by byte: the handshake, the requests, the handshake's reply, and the replies with their errors.
     fn exchange(timeout_ms: i32, requests: &[i32], replies: &[(i32, i32)]) -> Transcript {
         let (mut connection, mut transcript) = (Connection::default(), Transcript::default());
@@ -131,9 +131,9 @@ mod tests {
 
     #[test]
     fn handshakes_pings_and_refused_requests_count_as_answered() {
-        let seen = exchange(6_000, &[1, PING, 2], &[(PING, 0), (NOTIFICATION, 0), (1, -101)]);
+        let seen = exchange(6_000, &[PING, 1, 2], &[(PING, 0), (NOTIFICATION, 0), (1, -101)]);
         let seconds: Vec<_> = seen.answered.iter().map(|it| (it.start.as_secs(), it.end.as_secs())).collect();
-        assert_eq!(seconds, [(0, 4), (2, 5), (1, 7)]);
+        assert_eq!(seconds, [(0, 4), (1, 5), (2, 7)]);
         assert_eq!((seen.session, seen.timeout.as_secs(), seen.violations.len()), (7, 6, 0));
     }
 
@@ -147,8 +147,10 @@ mod tests {
 
     #[test]
     fn a_reply_overtakes_neither_a_request_nor_a_ping() {
-        for first in [1, PING] {
-            assert!(exchange(6_000, &[first, 2], &[(2, 0)]).violations[0].contains("before that to"));
+        for (first, second) in [(1, 2), (PING, 2), (1, PING)] {
+            assert!(
+                exchange(6_000, &[first, second], &[(second, 0)]).violations[0].contains("before that to")
+            );
         }
     }
 

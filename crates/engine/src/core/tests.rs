@@ -256,6 +256,8 @@ impl World {
         let (ids, now) = (self.disks.keys().copied().collect::<BTreeSet<_>>(), self.now);
         let at = node as usize - 1;
         (self.cores[at], self.inboxes[at]) = recovered(&ids, node, self.disks[&node].clone());
+        // Each process numbers its reports from another start.
+        self.cores[at].contact = super::SessionReports::new(1, now.get() << 32, now);
         for other in ids.into_iter().filter(|&other| other != node) {
             self.core(other).link_down(NodeId(node), true, now);
             self.link(node, other, PEER_VERSION);

@@ -151,6 +151,7 @@ fn a_long_message_causes_no_election() {
         for (node, from) in [(0, 2), (1, 1), (2, 2)] {
             nodes[node].receiving(NodeId(from));
             nodes[node].tick();
+            exchange(&mut nodes[node..=node]);
         }
     }
     let leaders: Vec<_> = nodes.iter().map(Replicator::leader).collect();

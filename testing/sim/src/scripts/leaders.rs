@@ -24,11 +24,13 @@ fn a_resume_that_the_new_leader_has_not_heard_of_still_counts() {
     let timeout = seconds(15);
     run(3, |run| {
         let (leader, [stalled, unaware]) = (run.leader(), run.followers().try_into().unwrap());
-        let session = run.open(&[leader], timeout);
+        let [session, other] = [(); 2].map(|()| run.open(&[leader], timeout));
         run.disconnect(session, millis(13_600));
         run.wait(millis(13_500));
         run.slow_disk(stalled, seconds(5), millis(500));
         run.isolate(unaware, seconds(1));
+        // The write in progress may survive the crash, so it must not be the attach.
+        run.start_write(other);
         run.time_until("the resume", |run| run.is_connected(session));
         run.isolate(leader, 2 * timeout);
         run.kill(stalled);

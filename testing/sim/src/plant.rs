@@ -218,7 +218,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::SoleVoterServes), Promise::Lines, Scenario::Growth),
     bug(Plant::Inside(Planted::UnsolicitedPing), Promise::Fifo, Scenario::LateClients),
     bug(Plant::Inside(Planted::PingOvertakes), Promise::Fifo, Scenario::Chaos),
-    bug(Plant::Inside(Planted::ElectionShortensTimeout), Promise::Timeout, Scenario::LateClients),
+    bug(Plant::Inside(Planted::ElectionShortensTimeout), Promise::Expiry, Scenario::LateClients),
     bug(Plant::Inside(Planted::LateRequestAnswered), Promise::Timeout, Scenario::LateClients),
 ];
 

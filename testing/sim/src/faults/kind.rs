@@ -97,7 +97,7 @@ named! {
         EditLines = "edit-lines",
         /// An operator takes the next step in turning a standalone server into an ensemble.
         Grow = "grow",
-        /// A client resumes shortly before its timeout, and all servers that know of it crash or are cut off.
+        /// A client resumes shortly before its timeout, and all servers that know of it crash or are cut off; or it pings too late.
         LostResume = "lost-resume",
     }
 }

@@ -1,7 +1,8 @@
 //! A client resumes its session shortly before the timeout, and the ensemble forgets that.
 //!
 //! Only the leader and followers with stalled disks hear of the resume. Those followers then lose power, and the leader is cut off.
-//! Independent faults would hardly ever meet in this way.
+//! Or the client keeps its connection, and pings just after its timeout while all disks stall. Independent faults would hardly ever meet
+//! in these ways.
 
 use super::{Fault, SECOND};
 use crate::Micros;
@@ -19,6 +20,18 @@ impl World {
         let (timeout, deadline) = (state.timeout_us(), state.times_out_at());
         if !state.is_up() || state.is_away() || state.has_role() || timeout > LONGEST_TIMEOUT_US {
             return false;
+        }
+        if self.faults.chance(25)
+            && let Some(socket) = state.socket()
+        {
+            let late = deadline.max(self.now) + self.faults.between(0, SECOND);
+            self.stall(client, late + LEAD_US - self.now);
+            self.servers
+                .iter_mut()
+                .for_each(|server| server.stalled_until = server.stalled_until.max(late + LEAD_US));
+            self.trouble(late + LEAD_US);
+            self.at_time(late, Event::Fault(Fault::Flood { client, socket }));
+            return true;
         }
         let away = deadline.saturating_sub(self.now + self.faults.between(0, timeout / 3));
         self.at(away, Event::Fault(Fault::StallResume { client }));

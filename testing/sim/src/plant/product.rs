@@ -157,7 +157,7 @@ pub enum Planted {
     UnsolicitedPing,
     /// The ping replies of every client overtake earlier replies.
     PingOvertakes,
-    /// A new leader takes every session to have been silent for a third of its timeout, and waits for no lease.
+    /// A new leader takes every session to have been silent for two thirds of its timeout.
     ElectionShortensTimeout,
     /// A request is answered although the expiry of its session may be in the log.
     LateRequestAnswered,

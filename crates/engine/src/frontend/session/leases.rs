@@ -59,11 +59,10 @@ impl Frontend {
     /// Pauses or closes a connection that has input, unless its requests may be taken.
     #[inline]
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
-        if self.renew_session(id, now) {
-            return;
-        }
+        // The core may renew the lease at any moment, so it is read only once.
         match self.lease_state(id, now) {
-            LeaseState::Valid => self.close(id, ConnectionEnd::TimedOut),
+            LeaseState::Valid if self.has_timed_out(id, now) => self.close(id, ConnectionEnd::TimedOut),
+            LeaseState::Valid => self.connections[id].activity.renew(),
             LeaseState::Suspended if self.wants_read(id) => {
                 self.pause(id, Pause::Lease);
                 self.lease_checks.has_paused = true;

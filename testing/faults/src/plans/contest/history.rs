@@ -36,7 +36,7 @@ impl Periods {
     }
 }
 
-/// What a library has told its application about one session.
+/// A library's reports to its application about one session.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub connected: Periods,

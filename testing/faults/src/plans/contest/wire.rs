@@ -9,7 +9,7 @@ const SESSION_EXPIRED: i32 = -112;
 /// ConnectionLoss and SessionMoved: the connection no longer serves the session.
 const DETACHED: [i32; 2] = [-4, -118];
 
-/// What the servers have told the client of one session.
+/// The servers' replies to the client of one session.
 #[derive(Clone, Debug, Default)]
 pub struct Transcript {
     pub session: u64,

@@ -436,9 +436,12 @@ pub(crate) fn restores_high_counters(command: &[u8]) -> bool {
         && command.ends_with(&ostler_wire::put_back::HIGH_COUNTERS.to_be_bytes())
 }
 
-/// Returns the timeout of an encoded attach. It follows the length, kind, session and generation.
+/// Returns the timeout of an encoded attach.
 pub(crate) fn timeout_of_attach(command: &[u8]) -> Option<u32> {
-    command.get(4 + 1 + 8 + 8..)?.first_chunk().copied().map(u32::from_be_bytes)
+    match decode(command.get(4..)?, &mut AuthCache::default()) {
+        Ok(DecodedCommand::Plain(Command::Attach { timeout_ms, .. })) => Some(timeout_ms),
+        _ => None,
+    }
 }
 
 /// Returns the session that an encoded command may take from its connection: by ending it, or by attaching it to another.

@@ -4,7 +4,7 @@ use ostler_types::{Generation, Zxid};
 
 use crate::proxy::{Hello, ReplyWindow, after_magic, extend_frame};
 
-/// The zxid of a ping reply that a proxy has not requested.
+/// The zxid of a ping reply that a proxy has not requested. Only servers of release 0.5 send such replies.
 pub const UNSOLICITED_ZXID: Zxid = Zxid(-1);
 
 /// Follows a [`Hello`]. A proxy that sends it also accepts ping replies that it has not requested.

@@ -403,22 +403,18 @@ impl Connection {
         self.accepted_at.is_some()
     }
 
-    /// Whether the client waits for replies that are not in the output yet, or whose requests have not been read.
-    pub(super) fn awaits_replies(&self) -> bool {
-        self.has_sent_all()
-            && (!self.queue().is_empty() || self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
+    /// Whether the server owes the next step. Some libraries send no ping meanwhile.
+    pub(super) fn waits_for_server(&self) -> bool {
+        self.has_sent_all() && (self.is_attaching() || !self.queue().is_empty())
     }
 
-    /// Whether the server owes the next step. Some libraries send no ping meanwhile. A refused request does not count, because it may wait
-    /// for ever.
-    pub(super) fn waits_for_server(&self) -> bool {
-        self.has_sent_all()
-            && (self.is_attaching() || !self.queue().is_empty())
-            && !self.refusals.is_delayed()
+    /// Whether the client may wait for the replies to requests that have not been taken yet.
+    pub(super) fn waits_to_be_read(&self) -> bool {
+        self.has_sent_all() && (self.flow.paused().is_some() || !self.decoder.buffer().is_empty())
     }
 
     /// Whether the session is established and open, and no output is pending.
-    pub(super) fn has_sent_all(&self) -> bool {
+    fn has_sent_all(&self) -> bool {
         matches!(self.phase, Phase::Established) && self.end.is_none() && self.output.len() == 0
     }
 

@@ -218,7 +218,7 @@ impl Frontend {
             let may_try = request.kind() == Kind::Write
                 && !is_too_large
                 && !connection.is_read_only
-                && !connection.must_defer(Kind::Write)
+                && !connection.must_defer(head.operation, Kind::Write)
                 && self.clear_request(id, head.operation, body, None, now) == Clearance::Serve;
             if !may_try || self.submit_write(id, &request, None, now).is_err() {
                 return Err(Halt::NeedsState);

@@ -29,26 +29,18 @@ use crate::{ConnId, ConnToken};
 const NO_ZXID: Zxid = Zxid(-1);
 
 impl Connection {
-    /// Whether a request of this kind must wait if it arrives now (rules 1 to 3).
+    /// Whether a request must wait if it arrives now (rules 1 to 3). Its `kind` differs from the operation's if it is refused.
     #[inline]
-    pub(in crate::frontend) fn must_defer(&self, kind: Kind) -> bool {
-        self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.holds_requests()
-    }
-
-    /// Whether reads and writes must wait, whatever the queue holds.
-    #[inline]
-    fn holds_requests(&self) -> bool {
-        self.refusals.is_delayed() || self.is_attaching()
+    pub(in crate::frontend) fn must_defer(&self, operation: Operation, kind: Kind) -> bool {
+        self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.holds(operation)
     }
 
     /// Whether this operation must wait even at the front of the queue. Until the attach is committed, a write of the previous connection
     /// may still be applied, so no read may show its absence.
+    #[inline]
     pub(in crate::frontend) fn holds(&self, operation: Operation) -> bool {
-        match operation.kind() {
-            Kind::Ping => false,
-            _ if operation.is_set_watches() => self.refusals.is_delayed(),
-            _ => self.holds_requests(),
-        }
+        (self.refusals.is_delayed() || self.is_attaching() && !operation.is_set_watches())
+            && operation.kind() != Kind::Ping
     }
 
     /// Whether a ping is answered on arrival. Some libraries match replies by position, and no handshake identifies them. A proxy
@@ -92,9 +84,7 @@ impl Frontend {
             _ if connection.lacks_quorum_for(request.operation) => {
                 self.refuse_on_arrival(id, &request, ErrorCode::NotReadOnly, state, now);
             }
-            _ if !connection.must_defer(request.kind())
-                || connection.queue().is_empty() && !connection.holds(request.operation) =>
-            {
+            _ if !connection.must_defer(request.operation, request.kind()) => {
                 self.serve(&RequestContext::new(id, &request, state, now), request)
             }
             _ if connection.queue().blocked_len() > 0 => self.defer(id, request),
@@ -116,7 +106,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.audit_refused(id, request, error);
-        if self.connections[id].must_defer(Kind::Refused) {
+        if self.connections[id].must_defer(request.operation, Kind::Refused) {
             self.charge_refusal(id, now);
             self.defer(id, request.refused(error));
         } else {

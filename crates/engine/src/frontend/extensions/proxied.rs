@@ -308,8 +308,7 @@ impl Frontend {
     }
 
     fn send_keepalives(&mut self) {
-        // A proxy that moves a session holds its client's requests back until the attach.
-        let is_waiting = |it: &Connection| it.awaits_replies() || it.is_attaching() && it.has_sent_all();
+        let is_waiting = |it: &Connection| it.waits_for_server() || it.waits_to_be_read();
         let waiting =
             self.connections.iter().filter(|connection| connection.is_proxied() && is_waiting(connection));
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {

@@ -92,7 +92,8 @@ impl Frontend {
         } else {
             self.select_account(id, first_path(operation.code(), body));
         }
-        if !writes && !self.connections[id].must_defer(Kind::Read) && self.pause_for_turn(id, now) {
+        if !writes && !self.connections[id].must_defer(operation, Kind::Read) && self.pause_for_turn(id, now)
+        {
             return Clearance::Wait;
         }
         if !writes && cost::of_paths(body.len()) > 0 {

@@ -70,7 +70,8 @@ impl Frontend {
             if is_healthy || connection.activity.is_final {
                 continue;
             }
-            if connection.waits_for_server() {
+            // A refused request may wait for ever.
+            if connection.waits_for_server() && !connection.refusals.is_delayed() {
                 waiting.push(connection.token.id);
             }
             // A closing connection stays until its client has read the remaining output.
@@ -100,9 +101,8 @@ impl Frontend {
     /// Returns the time of the last contact if the connection is open and was found to be silent.
     pub fn silent_since(&self, id: ConnId) -> Option<MonoTime> {
         let connection = self.connections.get(id).filter(|connection| connection.end.is_none())?;
-        // libzookeeper sends no heartbeats while it waits for a reply.
-        let is_waiting = connection.has_sent_all() && !connection.queue().is_empty();
-        (connection.activity.finding.is_silence() && !is_waiting).then(|| connection.activity.last_heard())
+        (connection.activity.finding.is_silence() && !connection.waits_for_server())
+            .then(|| connection.activity.last_heard())
     }
 
     /// Records whether the host of a silent connection answers, or `None` if the probes do not decide.

@@ -75,6 +75,11 @@ impl StallDetector {
         self.recent.push_back(stall);
     }
 
+    /// Whether the loop has stalled after `time`, including just now.
+    pub(crate) fn has_stalled_since(&self, time: MonoTime, tolerance: Millis, now: MonoTime) -> bool {
+        self.pending(tolerance, now).or_else(|| self.after(time).next()).is_some()
+    }
+
     /// Returns the recorded stalls that ended after `time`, newest first.
     pub(crate) fn after(&self, time: MonoTime) -> impl Iterator<Item = Stall> {
         self.recent.iter().rev().copied().take_while(move |stall| stall.ended > time)

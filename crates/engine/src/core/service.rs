@@ -6,7 +6,7 @@ use ostler_replication::{LogEntry, PeerProgress};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, Link};
+use super::{Core, Link, STALL_MS};
 use crate::peer::{PeerFrame, SERVICE_VERSION};
 use crate::pending::ChunkRef;
 use crate::service::{
@@ -309,7 +309,10 @@ impl Core {
         }
         let echo = |(&node, link): (&NodeId, &Link)| {
             let (clock, arrival) = link.service.last.filter(|_| link.presence(now) == Presence::Reporting)?;
-            Some(Echo { node, clock, held: now.since(arrival) })
+            // A report that was read just after a stall has waited for an unknown time, which would count as the link's.
+            let is_timed =
+                !self.stalls.has_stalled_since(arrival.saturating_sub(INPUT_SLACK_MS), STALL_MS, now);
+            is_timed.then(|| Echo { node, clock, held: now.since(arrival) })
         };
         let echoes = self.links.iter().filter_map(echo).collect();
         let frame = ServiceFrame { clock: now, echoes, report: self.own_report(now) };
@@ -320,7 +323,9 @@ impl Core {
         let Some(Link { service: peer, .. }) = self.links.get_mut(&node) else { return };
         let echo = frame.echoes.iter().find(|echo| echo.node == self.replicator.node_id());
         // An earlier clock may be that of the previous process.
-        if let Some(echo) = echo.filter(|echo| (peer.linked..=now).contains(&echo.clock)) {
+        if let Some(echo) = echo.filter(|echo| (peer.linked..=now).contains(&echo.clock))
+            && !self.stalls.has_stalled_since(echo.clock, STALL_MS, now)
+        {
             let is_loaded = self.service.heavy_through.is_some() || self.service.appended >= HEAVY_BYTES;
             peer.samples.record(now.since(echo.clock).saturating_sub(echo.held), is_loaded, now);
         }

@@ -201,3 +201,23 @@ fn a_preferred_leader_that_has_failed_must_stay_up_ever_longer_to_get_leadership
         [10_000, 10_000, 10_000, 25_000, 55_000, 70_000].map(|up_ms| run_after_outage(&mut world, up_ms));
     assert_eq!(leads, [false, false, false, true, false, true]);
 }
+
+#[test]
+fn a_paused_server_does_not_make_its_links_look_slow() {
+    let mut world = World::measured();
+    for _ in 0..3 {
+        world.sent.clear();
+        world.dead.insert(3);
+        world.pass(Millis(1_950));
+        world.dead.clear();
+        for (from, _, frame) in std::mem::take(&mut world.sent).into_iter().filter(|sent| sent.1 == 3) {
+            world.deliver(from, 3, frame.encode());
+        }
+        world.pass(Millis(1_050));
+    }
+    for (node, other) in [(1, 3), (3, 1)] {
+        let view = world.core(node).settings.ensemble.service();
+        let time = view.member(NodeId(node)).unwrap().report.round_trip(NodeId(other)).unwrap();
+        assert_eq!((time.recent, time.unloaded), Default::default());
+    }
+}

@@ -915,6 +915,9 @@ impl Core {
             if known.0.is_some() || known.1 != had.1 {
                 self.campaigns = None;
             }
+            if known.1 != had.1 {
+                self.lease.begin_term(now);
+            }
             // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
             self.commit_timer = Default::default();

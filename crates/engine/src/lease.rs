@@ -29,6 +29,8 @@ pub struct Lease {
     sync_limit: Millis,
     /// Whether the quorum is missing because servers have exited.
     is_quorum_stopped: AtomicBool,
+    /// The time at which this server learned of its current term.
+    term_began: AtomicU64,
     /// Multiplier of the election timeout while disks or other servers respond slowly.
     election_scale: AtomicU64,
     /// Whether the applied entries count this server among the voters or learners.
@@ -76,6 +78,7 @@ impl Lease {
             election_ms,
             sync_limit: DEFAULT_SYNC_LIMIT_MS,
             is_quorum_stopped: AtomicBool::new(false),
+            term_began: AtomicU64::new(0),
             election_scale,
             is_node: AtomicBool::new(true),
             is_out_of_space: AtomicBool::new(false),
@@ -124,6 +127,10 @@ impl Lease {
         self.is_quorum_stopped.store(is_stopped, Ordering::Relaxed);
     }
 
+    pub(crate) fn begin_term(&self, now: MonoTime) {
+        self.term_began.store(now.get(), Ordering::Relaxed);
+    }
+
     /// Returns the current maximum election timeout, in milliseconds.
     pub(crate) fn longest_election(&self) -> Millis {
         self.election_ms * self.election_scale.load(Ordering::Relaxed)
@@ -145,13 +152,15 @@ impl Lease {
     }
 
     /// Returns the state of an established connection. It is suspended for another third of its timeout, which clients
-    /// wait for the response to a ping. That leaves them two thirds to reach another server.
+    /// wait for the response to a ping. That leaves them two thirds to reach another server. Once an election has begun, it waits
+    /// for the last third too: no server can serve it sooner, and the new leader restarts its timeout.
     pub(crate) fn state(&self, session: SessionId, timeout_ms: u32, now: MonoTime) -> LeaseState {
         let contact = self.extended_contact(Some(session));
         let is_within = |length| !self.is_draining() && is_recent(contact, length, now);
+        let thirds = if MonoTime(self.term_began.load(Ordering::Relaxed)) > contact { 3 } else { 2 };
         if is_within(self.length(timeout_ms)) {
             LeaseState::Valid
-        } else if is_within((2 * Millis::from(timeout_ms) / 3).min(self.longest_wait())) {
+        } else if is_within((Millis::from(timeout_ms) * thirds / 3).min(self.longest_wait())) {
             LeaseState::Suspended
         } else {
             LeaseState::Ended
@@ -324,6 +333,10 @@ mod tests {
             [600, 9_000, 18_000, 60_000].map(ends),
             [(800, 800), (3_000, 6_000), (6_000, 8_800), (8_800, 8_800)]
         );
+        lease.begin_term(MonoTime(900));
+        assert_eq!(ends(6_000), (2_000, 4_000), "that election is over");
+        lease.begin_term(MonoTime(4_000));
+        assert_eq!([6_000, 18_000].map(ends), [(2_000, 6_000), (6_000, 8_800)]);
         lease.set_quorum_stopped(true);
         assert_eq!(ends(9_000), (2_400, 2_400));
         lease.set_out_of_space(true);

@@ -7,7 +7,6 @@ import time
 
 import small_disk
 from causes import Cause, SessionLimit, WatchLimit, write_until
-from contenders import Contender
 from contest import STEP_LIMIT_S, Contest
 from probe import BADARGUMENTS
 from service import metric, sessions
@@ -96,11 +95,7 @@ def _start(cause: Cause, contest: Contest) -> None:
 
 
 def _recover(cause: Cause, contest: Contest) -> None:
-    def is_exempt(contender: Contender) -> bool:
-        return isinstance(cause, SessionLimit) and bool(contender.times("disconnected", "retries"))
-
-    # A limit on sessions spares those that reconnect.
-    contest.require(lambda each: not contest.has_advanced(each) or is_exempt(each), "was not held up by the cause")
+    contest.require(lambda each: not contest.has_advanced(each), "was not held up by the cause")
     cause.verify(contest.service)
     cause.end(contest.service)
     contest.win()

@@ -654,6 +654,7 @@ impl Core {
             PeerFrame::Usage(reports) => {
                 self.settings.ensemble.sharing().meters.record_reports(node, reports, now)
             }
+            PeerFrame::Refused(all) => self.settings.ensemble.sharing().meters.record_refusals(all, now),
             PeerFrame::Watched(paths) => {
                 self.settings.ensemble.sharing().fan_out.set_remote(node, paths, now)
             }

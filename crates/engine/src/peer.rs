@@ -1,7 +1,7 @@
 //! Encoding of the messages between the cores of two servers (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use ostler_fairness::{Tickets, UsageReport, WatchedPath};
+use ostler_fairness::{RefusedSession, Tickets, UsageReport, WatchedPath};
 use ostler_replication::{MessageError, PeerMessage};
 use ostler_tree::{ServerLines, Settings};
 use ostler_types::time::{Millis, MonoTime};
@@ -15,6 +15,8 @@ use crate::service::{ServiceFrame, put_ms};
 pub const VERSION: u16 = 10;
 /// First version that supports the feature level [`Settings::BOUNDED_COUNTERS`].
 pub(crate) const BOUNDED_COUNTERS_VERSION: u16 = 10;
+/// First version in which servers report the sessions that they refuse at a tenant's limit.
+pub(crate) const REFUSALS_VERSION: u16 = 10;
 /// First version in which a leader announces the entries that a majority has received.
 pub(crate) const RECEIVED_VERSION: u16 = 9;
 /// First version of the servers that accept a proxy's bound login tickets.
@@ -111,6 +113,7 @@ mod kind {
     pub(super) const PROSPECTIVE: u8 = 19;
     pub(super) const SERVICE: u8 = 20;
     pub(super) const RECEIVED: u8 = 21;
+    pub(super) const REFUSED: u8 = 22;
 }
 
 /// One frame between two cores.
@@ -172,6 +175,8 @@ pub enum PeerFrame {
     Findings(Vec<SessionEvidence>),
     /// The use of tenants by the sender's clients. Since version 7.
     Usage(Vec<UsageReport>),
+    /// The sessions that the sender has refused at a tenant's limit. Since version 10.
+    Refused(Vec<RefusedSession>),
     /// The time that sessions have waited in the leader's schedule since its last such frame. Since version 7.
     Waits(Vec<(SessionId, Millis)>),
     /// The paths with many persistent watchers on the sender. Since version 7.
@@ -313,6 +318,10 @@ impl PeerFrame {
                 out.put_u8(kind::USAGE);
                 reports.iter().for_each(|report| report.put(&mut out));
             }
+            PeerFrame::Refused(all) => {
+                out.put_u8(kind::REFUSED);
+                all.iter().for_each(|refused| refused.put(&mut out));
+            }
             PeerFrame::Watched(paths) => {
                 out.put_u8(kind::WATCHED);
                 paths.iter().for_each(|path| path.put(&mut out));
@@ -441,6 +450,7 @@ impl PeerFrame {
                 index: LogIndex(bytes.try_get_u64().map_err(cut)?),
             },
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
+            kind::REFUSED => PeerFrame::Refused(read_all(&mut bytes, RefusedSession::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
             kind::WAITS => PeerFrame::Waits(read_all(&mut bytes, |bytes| {
                 Some((SessionId(bytes.try_get_i64().ok()?), bytes.try_get_u32().ok()?.into()))
@@ -518,6 +528,7 @@ mod tests {
             PeerFrame::Disk { is_full: true },
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
+            PeerFrame::Refused(vec![RefusedSession { tenant: 9, session: SessionId(-2), ttl: Millis(6) }]),
             PeerFrame::Waits(vec![(SessionId(-2), Millis(6))]),
             PeerFrame::Watched(vec![WatchedPath::new("/a", 20, 30)]),
         ]
@@ -552,6 +563,7 @@ mod tests {
                             Ok(PeerFrame::Report(_)
                                 | PeerFrame::Forward { .. }
                                 | PeerFrame::Usage(_)
+                                | PeerFrame::Refused(_)
                                 | PeerFrame::Service(_)
                                 | PeerFrame::Watched(_)
                                 | PeerFrame::Waits(_))

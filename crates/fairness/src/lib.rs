@@ -30,7 +30,7 @@ pub use fan_out::{FanOut, FanOutTable, MAX_WATCHED_PATHS, WatchedPath};
 pub use load::{Client, ClientLoad, Load, LoadTable, TenantUse, Totals};
 pub use log_schedule::LogSchedule;
 pub use memory::MemoryShares;
-pub use meters::{Membership, Meters, UsageReport};
+pub use meters::{Applicant, Membership, Meters, RefusedSession, UsageReport};
 pub use queue::{FairQueue, Size, Ticket};
 pub use run::{Run, Tickets};
 pub use turns::{Turn, Turns};

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
-use ostler_types::NodeId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{NodeId, SessionId};
 use parking_lot::Mutex;
 
 use crate::TenantUse;
@@ -51,10 +51,47 @@ impl UsageReport {
     }
 }
 
+/// A session that was refused at a tenant's limit. Every server must know it, because the limit spares other sessions that reconnect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RefusedSession {
+    /// Hash of the tenant's name.
+    pub tenant: u64,
+    pub session: SessionId,
+    /// The validity period. It is zero once the session is admitted.
+    pub ttl: Millis,
+}
+
+impl RefusedSession {
+    pub fn put(&self, out: &mut impl BufMut) {
+        out.put_u64(self.tenant);
+        out.put_i64(self.session.0);
+        out.put_u32(self.ttl.get().try_into().unwrap_or(u32::MAX));
+    }
+
+    /// Returns `None` if the input is truncated.
+    pub fn read(input: &mut impl Buf) -> Option<RefusedSession> {
+        let (tenant, session) = (input.try_get_u64().ok()?, SessionId(input.try_get_i64().ok()?));
+        Some(RefusedSession { tenant, session, ttl: input.try_get_u32().ok()?.into() })
+    }
+}
+
+/// A session that asks to be counted for a tenant.
+#[derive(Clone, Copy, Debug)]
+pub struct Applicant {
+    pub session: SessionId,
+    pub timeout: Millis,
+    /// Set if it may have used the tenant before. It then keeps its access, unless it is known to have been refused.
+    pub may_be_member: bool,
+}
+
 #[derive(Debug, Default)]
 struct Meter {
     local: TenantUse,
     remote: BTreeMap<NodeId, (UsageReport, MonoTime)>,
+    /// The sessions that any server has refused, each with the end of that record.
+    refused: BTreeMap<SessionId, MonoTime>,
+    /// This server's changes of `refused` since its last report.
+    unreported: Vec<(SessionId, Millis)>,
     /// Operations written since `period_start`.
     written: u64,
     period_start: MonoTime,
@@ -78,6 +115,22 @@ impl Meter {
             watches: sum.watches + used.watches,
             writes_per_second: sum.writes_per_second + used.writes_per_second,
         })
+    }
+
+    fn admits(&mut self, applicant: Applicant, limit: Option<u64>, now: MonoTime) -> bool {
+        let Applicant { session, timeout, may_be_member } = applicant;
+        let left = self.refused.get(&session).map_or(Millis::ZERO, |until| until.since(now));
+        let was_refused = left > Millis::ZERO;
+        let is_admitted =
+            may_be_member && !was_refused || limit.is_none_or(|limit| self.total(now).sessions < limit);
+        // A client can take more than a timeout to reconnect if there is an election.
+        let (ttl, is_due) =
+            if is_admitted { (Millis::ZERO, was_refused) } else { (timeout * 3, left < timeout * 2) };
+        if is_due {
+            self.refused.insert(session, now + ttl);
+            self.unreported.push((session, ttl));
+        }
+        is_admitted
     }
 
     /// Nanoseconds between two operations on this server. The servers that are at the limit divide what the others leave,
@@ -120,11 +173,11 @@ impl Meters {
             .unwrap_or_default()
     }
 
-    /// Returns this server's reports if they are due, and drops unused meters.
-    pub fn take_reports(&self, now: MonoTime) -> Vec<UsageReport> {
-        let (mut reports, mut next_report) = (Vec::new(), self.next_report.lock());
+    /// Returns this server's reports and refusals if they are due, and drops unused meters.
+    pub fn take_reports(&self, now: MonoTime) -> (Vec<UsageReport>, Vec<RefusedSession>) {
+        let (mut reports, mut refused, mut next_report) = (Vec::new(), Vec::new(), self.next_report.lock());
         if now < *next_report {
-            return reports;
+            return (reports, refused);
         }
         *next_report = now + REPORT_INTERVAL_MS;
         self.meters.lock().retain(|&tenant, shared| {
@@ -133,7 +186,13 @@ impl Meters {
             if period >= RATE_PERIOD_MS {
                 meter.local.writes_per_second = (meter.written * 1_000).div_ceil(period.get());
                 (meter.written, meter.period_start) = (0, now);
+                meter.refused.retain(|_, until| now < *until);
             }
+            refused.extend(meter.unreported.drain(..).map(|(session, ttl)| RefusedSession {
+                tenant,
+                session,
+                ttl,
+            }));
             meter.remote.retain(|_, (_, at)| now.since(*at) < REPORT_TTL_MS);
             // A debt outlives the connections, so that reconnecting does not evade the rate.
             let has_debt = meter.covered_at_ns / NS_PER_MS > now.get();
@@ -145,9 +204,17 @@ impl Meters {
                     is_limited: now < meter.limited_until,
                 });
             }
-            is_used || !meter.remote.is_empty() || Arc::strong_count(shared) > 1
+            is_used || !meter.remote.is_empty() || !meter.refused.is_empty() || Arc::strong_count(shared) > 1
         });
-        reports
+        (reports, refused)
+    }
+
+    /// Records another server's refusals.
+    pub fn record_refusals(&self, refused: Vec<RefusedSession>, now: MonoTime) {
+        let mut meters = self.meters.lock();
+        for RefusedSession { tenant, session, ttl } in refused {
+            meters.entry(tenant).or_default().lock().refused.insert(session, now + ttl);
+        }
     }
 
     /// Records another server's reports.
@@ -170,10 +237,10 @@ pub struct Membership {
 
 impl Membership {
     /// Counts the session, unless the tenant has `limit` others. Returns whether it is counted.
-    pub fn admit(&mut self, limit: impl FnOnce() -> Option<u64>, now: MonoTime) -> bool {
+    pub fn admit(&mut self, applicant: Applicant, limit: Option<u64>, now: MonoTime) -> bool {
         if !self.is_admitted {
             let mut meter = self.meter.lock();
-            self.is_admitted = limit().is_none_or(|limit| meter.total(now).sessions < limit);
+            self.is_admitted = meter.admits(applicant, limit, now);
             meter.local.sessions += u64::from(self.is_admitted);
         }
         self.is_admitted
@@ -252,21 +319,38 @@ mod tests {
     use super::*;
 
     const START: MonoTime = MonoTime(10_000);
+    const NEW: Applicant = Applicant { session: SessionId(1), timeout: Millis(300), may_be_member: false };
 
     impl Meters {
         fn join(&self, tenant: &str, limit: Option<u64>, now: MonoTime) -> Option<Membership> {
             let mut membership = self.open(tenant);
-            membership.admit(|| limit, now).then_some(membership)
+            membership.admit(NEW, limit, now).then_some(membership)
         }
     }
 
     fn exchange(servers: &[Meters], now: MonoTime) {
         for (from, sender) in servers.iter().enumerate() {
-            let reports = sender.take_reports(now);
+            let (reports, refused) = sender.take_reports(now);
             for (_, receiver) in servers.iter().enumerate().filter(|&(to, _)| to != from) {
                 receiver.record_reports(NodeId(from as u64), reports.clone(), now);
+                receiver.record_refusals(refused.clone(), now);
             }
         }
+    }
+
+    #[test]
+    fn a_refused_session_does_not_pass_the_limit_by_moving() {
+        let (servers, mut now) = (<[Meters; 2]>::default(), START);
+        let mut admits = |server: usize, may_be_member, limit| {
+            now += REPORT_INTERVAL_MS;
+            exchange(&servers, now);
+            servers[server].open("a").admit(Applicant { may_be_member, ..NEW }, Some(limit), now)
+        };
+        assert!(admits(1, true, 0));
+        assert!((0..30).all(|_| !admits(0, false, 0)));
+        assert!(!admits(1, true, 0));
+        assert!(admits(1, true, 1));
+        assert!(admits(0, true, 0), "it is a member now");
     }
 
     /// Writes per second of each server under a limit of 300, if its client tries one write every so many milliseconds.

@@ -8,7 +8,7 @@ use ostler_types::time::MonoTime;
 
 use super::Core;
 use crate::command::{session_taken_by, split_commands};
-use crate::peer::{FAIRNESS_VERSION, PeerFrame, SESSION_WORK_VERSION};
+use crate::peer::{FAIRNESS_VERSION, PeerFrame, REFUSALS_VERSION, SESSION_WORK_VERSION};
 
 /// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;
@@ -89,9 +89,12 @@ impl Core {
 
     /// Reports the use of tenants, and on the leader the sessions that were slowed, to all servers.
     pub(super) fn share_load(&mut self, now: MonoTime) {
-        let usage = self.settings.ensemble.sharing().meters.take_reports(now);
+        let (usage, refused) = self.settings.ensemble.sharing().meters.take_reports(now);
         if !usage.is_empty() {
             self.broadcast(FAIRNESS_VERSION, &PeerFrame::Usage(usage));
+        }
+        if !refused.is_empty() {
+            self.broadcast(REFUSALS_VERSION, &PeerFrame::Refused(refused));
         }
         let waits = self.schedule.take_waits(now).into_iter();
         let waits: Vec<_> = waits.map(|(stream, waited)| (SessionId(stream.cast_signed()), waited)).collect();

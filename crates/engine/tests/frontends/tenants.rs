@@ -60,6 +60,8 @@ fn a_session_beyond_the_limit_is_refused_in_the_subtree_until_a_place_is_free() 
     for request in [get("/a/1", false), set("/a", b""), Request::Multi(vec![check("/b"), check("/a")])] {
         assert!(is_refused(&mut world, second.peer, &request), "{request:?}");
     }
+    let second = world.resume(0, &second).unwrap();
+    assert!(is_refused(&mut world, second.peer, &get("/a", false)), "a reconnect does not pass the limit");
     world.must(second.peer, &set("/b", b""));
     world.must(older.peer, &get("/a", false));
     let resumed = world.resume(1, &first).unwrap();

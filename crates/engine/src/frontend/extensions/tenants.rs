@@ -9,7 +9,7 @@ pub(in crate::frontend) mod write_rate;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ostler_fairness::{Backlog, Membership, MemoryShares, Meters};
+use ostler_fairness::{Applicant, Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::Perms;
 use ostler_types::time::{Millis, MonoTime};
@@ -267,11 +267,16 @@ impl TenantView {
     }
 
     fn join(&self, connection: &mut Connection, tenant: &Tenant, meters: &Meters, now: MonoTime) -> bool {
-        let (is_super, created) = (connection.is_super(), connection.tenants_at_creation.0);
-        // A session that may already own znodes there keeps its access.
-        let is_older = || self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
-        let limit = || tenant.max_sessions.filter(|_| !is_super && !is_older());
-        connection.tenancy.get_or_insert_default().membership(&tenant.name, meters).admit(limit, now)
+        let created = connection.tenants_at_creation.0;
+        let may_be_member = self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
+        let applicant =
+            Applicant { session: connection.session, timeout: connection.timeout_ms.into(), may_be_member };
+        let limit = tenant.max_sessions.filter(|_| !connection.is_super());
+        connection
+            .tenancy
+            .get_or_insert_default()
+            .membership(&tenant.name, meters)
+            .admit(applicant, limit, now)
     }
 }
 

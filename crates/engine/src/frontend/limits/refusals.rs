@@ -78,7 +78,7 @@ pub(in crate::frontend) enum Delay {
     Refused { since: MonoTime, retry_at: MonoTime },
     /// The first of them exceeds its tenant's write rate.
     ForRate(Box<RateWait>),
-    /// These tenants have no place for the session. The server sets no deadline, because a reconnect bypasses that limit.
+    /// These tenants have no place for the session. The server sets no deadline, because no request of the session can free one.
     ForPlace(Vec<Arc<Tenant>>),
     /// The first of them is being tried again.
     Retry,

@@ -36,7 +36,7 @@ impl Record {
         context: &Context,
         endpoint: usize,
     ) -> io::Result<Rc<Record>> {
-        let tap = Rc::new(Tap::new(&context.timeline));
+        let tap = Rc::new(Tap::new(&context.timeline, context.timeout));
         let route = Route::with_tap(&context.endpoints, Some(tap.clone())).await?;
         route.start_at(endpoint);
         let (view, mismatch) = Default::default();

@@ -18,14 +18,17 @@ pub struct Tap {
     pub transcript: RefCell<Transcript>,
     is_blocked: watch::Sender<bool>,
     timeline: Timeline,
+    /// Replaces the library's own limit on connecting, which the relay satisfies at once. Go's and Node's do not cover the handshake.
+    connect_timeout: Duration,
 }
 
 impl Tap {
-    pub fn new(timeline: &Timeline) -> Tap {
+    pub fn new(timeline: &Timeline, session_timeout: Duration) -> Tap {
         Tap {
             transcript: RefCell::default(),
             is_blocked: watch::Sender::new(false),
             timeline: timeline.clone(),
+            connect_timeout: session_timeout / 3,
         }
     }
 
@@ -60,7 +63,7 @@ impl Tap {
             let _ = is_blocked
                 .wait_for(|&blocked| !blocked && self.transcript.borrow().told_expired.is_none())
                 .await;
-            dial.await
+            tokio::time::timeout(self.connect_timeout, dial).await?
         };
         let abandoned =
             async { while from_client.read_buf(&mut early).await.is_ok_and(|count| count > 0) {} };

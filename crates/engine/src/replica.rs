@@ -456,7 +456,7 @@ impl Replica {
                 });
                 let create = Command::CreateSession { server, boot, number, timeout_ms, secret_hash };
                 self.push_handshake(SessionWork::Open, &create, waiter);
-                if number == LANE_NUMBERS {
+                if number == scaled(LANE_NUMBERS as usize) as u64 {
                     // The numbers of this boot are used up. Further sessions wait for the registration of the next
                     // boot.
                     self.lane = Lane::Closed;

@@ -285,6 +285,9 @@ impl World {
 
     fn add_client(&mut self, mut client: Client) {
         client.set_shortest_timeout(self.options.scenario.shortest_timeout_ms());
+        if self.options.has_high_counters() {
+            client.start_near_last_xid();
+        }
         self.clients.push(client);
         let first = self.random.between(1, 2_000_000);
         self.client_at(self.clients.len() - 1, first);

@@ -22,9 +22,14 @@ pub(super) struct Doubts {
 }
 
 impl Client {
+    /// Lets the xids overflow into negative numbers after a few requests, as those of libzookeeper do.
+    pub(crate) fn start_near_last_xid(&mut self) {
+        self.xid = i32::MAX - 20;
+    }
+
     /// Returns the next xid. If outcomes are recorded, it encodes the number of unanswered writes.
     pub(super) fn next_xid(&mut self) -> i32 {
-        self.xid += 1;
+        self.xid = self.xid.wrapping_add(1);
         if self.doubts.is_asking { Xid::telling(self.xid, self.pending.len()).0 } else { self.xid }
     }
 

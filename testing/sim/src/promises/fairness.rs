@@ -27,7 +27,7 @@ pub(crate) fn work_of(request: &Request<'_>) -> u64 {
 pub(crate) struct Bounds {
     /// The longest wait for the next response.
     quiet_us: Micros,
-    greedy_us: Micros,
+    pub(crate) greedy_us: Micros,
     /// Unset with slow disks or links, where the window grows to a whole flood.
     counts_work: bool,
     /// Unset if the limits of a server may keep its clients from offering the leader their share.

@@ -8,6 +8,7 @@ use ostler_wire::multi::WriteOp;
 
 use super::{Client, Purpose, create};
 use crate::promises::fairness::{Bounds, work_of};
+use crate::server::SESSION_TIMEOUT_MS;
 use crate::world::{Event, QUEUE_BYTES, World};
 use crate::{Micros, Options, Random};
 
@@ -63,13 +64,15 @@ impl Client {
 }
 
 impl World {
-    /// Returns the shortest session timeout of a client. It outlasts the wait that the fairness checker allows with tight limits.
+    /// Returns the shortest session timeout of a client. Pings wait behind a backlog, so a greedy client needs three times the wait
+    /// that the fairness checker allows.
     pub(in crate::client) fn shortest_timeout_ms(&self, client: usize) -> u32 {
         if self.clients[client].probed_server().is_some() {
             return super::probes::TIMEOUT_MS;
         }
-        let is_slowed = self.options.is_tight && self.clients[client].role == Some(Role::Greedy);
-        self.options.scenario.shortest_timeout_ms().max(if is_slowed { 10_000 } else { 0 })
+        let is_greedy = self.clients[client].role == Some(Role::Greedy);
+        let wait_ms = if is_greedy { Bounds::of(&self.options, true).greedy_us / 1_000 } else { 0 };
+        self.options.scenario.shortest_timeout_ms().max(3 * wait_ms as u32).min(*SESSION_TIMEOUT_MS.end())
     }
 
     /// May schedule a flood whose backlog meets the fault that is due after `delay`.

@@ -25,7 +25,10 @@ pub const SERVE: [&str; 2] = ["serve", "--stop-on-eof"];
 /// A server, running or not.
 #[derive(Debug)]
 pub struct Server {
+    /// The number of its host.
     pub id: u8,
+    /// The contents of its file `myid`.
+    pub myid: u8,
     pub address: SocketAddr,
     home: PathBuf,
     binary: PathBuf,
@@ -52,8 +55,18 @@ impl Server {
     ) -> Result<Server> {
         let binary = binary.to_owned();
         let arguments = SERVE.map(Into::into).into();
-        let server =
-            Server { id, address, home, binary, arguments, isolated, control, child: None, paused: false };
+        let server = Server {
+            id,
+            myid: id,
+            address,
+            home,
+            binary,
+            arguments,
+            isolated,
+            control,
+            child: None,
+            paused: false,
+        };
         file(&server.data(), fs::create_dir_all(server.data()))?;
         Ok(server)
     }
@@ -73,7 +86,7 @@ impl Server {
     /// Writes the server id file.
     fn name(&self) -> Result<()> {
         let myid = self.data().join("myid");
-        file(&myid, fs::write(&myid, format!("{}\n", self.id)))
+        file(&myid, fs::write(&myid, format!("{}\n", self.myid)))
     }
 
     pub fn data(&self) -> PathBuf {
@@ -85,7 +98,7 @@ impl Server {
         self.data().join("ostler")
     }
 
-    fn config(&self) -> PathBuf {
+    pub fn config(&self) -> PathBuf {
         self.home.join("zoo.cfg")
     }
 

@@ -40,7 +40,11 @@ pub struct Arguments {
     /// provides it
     #[arg(long, value_name = "CLASSPATH")]
     pub zookeeper: Option<String>,
-    /// Give each server a network namespace, which needs root. Without it, link faults are left out
+    /// The repository's directory `packaging`. Without it, no server is started by zkServer.sh. The script
+    /// testing/faults/lifecycle provides it
+    #[arg(long, value_name = "DIR")]
+    pub packaging: Option<PathBuf>,
+    /// Give each server a network namespace, which needs root. Without it, link faults and spare hosts are left out
     #[arg(long)]
     pub netns: bool,
     /// Directory for logs and data, always kept [default: a temporary one, in which only failed runs are kept]

@@ -31,6 +31,19 @@ pub const CASES: &[(&str, &str)] = &[
     ("upgrade", "install old; form 1,2,3; settle; upgrade 1; upgrade 2; upgrade 3"),
     ("take-over", "install zookeeper; form 1,2,3; settle; take-over"),
     ("export-from-hung-leader", "form 1,2,3; settle; fault leader stalled-disk:for=1s; export"),
+    ("copy-in-a-lab", "with reconfig; form 1,2,3; lab 3 copy 3; fault 3 down:for=6s"),
+    ("clone", "form 1,2,3; settle; move-leader 1; clone 3; partition 1,3 for 8s"),
+    ("restore-on-all", "with reconfig; form 1,2,3; backup; restore 1,2,3; partition 3 for 8s"),
+    ("recover-beside", "with reconfig; form 1,2,3; recover 3 beside 1,2; partition 3 for 4s; reboot 3"),
+    ("old-host-boots", "with reconfig; form 1,2,3; settle; move-leader 1; move 3; partition 2,3 for 10s"),
+    ("member-of-the-last-cluster", "form 1,2,3; save-disk 1; backup; restore 1; roll-back 1"),
+    ("staging", "form 1,2,3; backup; lab 1,2,3 restore 1"),
+    ("reused-address", "with secret-file; form 1,2,3; reuse 3"),
+    ("new-disk-under-scripts", "with scripts; with reconfig; form 1; reconfig 1,2,3; wipe 1"),
+    (
+        "rolled-back-to-one",
+        "with reconfig; form 1; save-disk 1; reconfig 1,2,3; roll-back 1; partition 1 for 4s; reboot 1",
+    ),
 ];
 
 #[cfg(test)]

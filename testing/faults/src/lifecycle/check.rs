@@ -7,6 +7,9 @@ use crate::Failure;
 #[derive(Clone, Copy, Debug)]
 pub enum Check {
     Lock,
+    Leaders,
+    Isolation,
+    Refusal,
     Writes,
     Approval,
     Recovery,
@@ -18,6 +21,9 @@ impl Check {
     pub fn violation(self, details: impl Display) -> String {
         let title = match self {
             Check::Lock => "a lock has two holders",
+            Check::Leaders => "an ensemble has two leaders",
+            Check::Isolation => "an ensemble is not isolated",
+            Check::Refusal => "a refusal is not explained",
             Check::Writes => "acknowledged writes are lost",
             Check::Approval => "an approved stop ended the service",
             Check::Recovery => "the ensemble does not recover",

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ostler_types::{CreateMode, ErrorCode, Zxid};
 use tokio::task::JoinSet;
 
+use super::check::Check;
 use super::ledger::SharedLedger;
 use super::site::Site;
 use crate::client::{Client, ConnectError, Error, Kind, Options, SessionCredentials};
@@ -45,7 +46,7 @@ pub struct Clients {
 impl Clients {
     pub fn start(site: &Site) -> Clients {
         let is_over = Arc::new(AtomicBool::new(false));
-        let workers = site.hosts.iter().map(|host| Worker {
+        let workers = site.all_hosts().map(|host| Worker {
             host: host.server.id,
             address: host.server.address,
             ledger: site.ledger.clone(),
@@ -53,6 +54,8 @@ impl Clients {
             is_over: is_over.clone(),
             session: None,
             era: 0,
+            is_in_lab: false,
+            marked: 0,
             turns: 0,
         });
         let workers: Vec<_> = workers.collect();
@@ -80,6 +83,9 @@ struct Worker {
     is_over: Arc<AtomicBool>,
     session: Option<SessionCredentials>,
     era: u32,
+    is_in_lab: bool,
+    /// The last lab for which this client has marked its ensemble.
+    marked: u32,
     turns: u64,
 }
 
@@ -93,17 +99,24 @@ impl Worker {
                 connection = self.connect().await;
             }
             if let Some(client) = &connection
+                && self.begin_turn()
                 && self.turn(client).await.is_err()
             {
                 client.disconnect().await;
                 connection = None;
             }
+            self.ledger.lock().busy.remove(&self.host);
             tokio::time::sleep(Duration::from_millis(fastrand::u64(REST_MS))).await;
         }
         if let Some(client) = connection {
             // If this fails, the session expires.
             let _ = client.close().await;
         }
+    }
+
+    fn begin_turn(&self) -> bool {
+        let mut ledger = self.ledger.lock();
+        !ledger.resting.contains(&self.host) && ledger.busy.insert(self.host)
     }
 
     async fn connect(&mut self) -> Option<Client> {
@@ -124,13 +137,20 @@ impl Worker {
             Err(ConnectError::Expired) => self.session = None,
             Err(ConnectError::Unavailable) => {}
         }
-        // All servers are stopped when an era ends, so a connection belongs to one era.
-        self.era = self.ledger.lock().era;
+        // A majority is stopped when an era ends, so a connection writes in one era.
+        let ledger = self.ledger.lock();
+        let (era, is_in_lab) = (ledger.era_of(self.host), ledger.lab_hosts.contains(&self.host));
+        if era != self.era && (is_in_lab || self.is_in_lab) {
+            // The other ensemble has its own clients.
+            self.session = None;
+        }
+        (self.era, self.is_in_lab) = (era, is_in_lab);
         connected.ok()
     }
 
     async fn turn(&mut self, client: &Client) -> Reply<()> {
         self.turns += 1;
+        self.check_marks(client).await?;
         let paths = Paths::of(self.era);
         let reply = match self.create(client, &paths).await {
             Ok(()) => self.use_lock(client, &paths).await,
@@ -155,7 +175,32 @@ impl Worker {
             let returned = reply.is_ok().then(|| self.timeline.now());
             self.ledger.lock().record_create(self.era, self.host, element, invoked, returned);
         }
-        reply.map(drop)
+        reply?;
+        let version = client.set_data(&paths.set, b"", -1).await?.version;
+        self.ledger.lock().record_version(self.era, self.host, version);
+        Ok(())
+    }
+
+    /// Each ensemble gets a znode after the lab's data was copied. The other must never have it.
+    async fn check_marks(&mut self, client: &Client) -> Reply<()> {
+        let lab = self.ledger.lock().labs;
+        if lab == 0 {
+            return Ok(());
+        }
+        let [own, other] = [self.is_in_lab, !self.is_in_lab]
+            .map(|is_lab| format!("/{}-{lab}", if is_lab { "lab" } else { "production" }));
+        if self.marked != lab {
+            match client.create(&own, b"", CreateMode::Persistent).await {
+                Ok(_) | Err(Error::Refused(ErrorCode::NodeExists)) => self.marked = lab,
+                Err(error) => return Err(error),
+            }
+        }
+        if client.exists(&other, false).await?.is_some() {
+            let details =
+                format!("host {} has {other}, which a client of the other ensemble created", self.host);
+            self.ledger.lock().violation.get_or_insert(Check::Isolation.violation(details));
+        }
+        Ok(())
     }
 
     /// Takes one step of the recipe in [`lock`]: queues, waits, or writes as the holder and perhaps releases.

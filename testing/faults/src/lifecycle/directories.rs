@@ -7,6 +7,7 @@ use ostler_types::{CreateMode, open_acl};
 
 use super::check::Check;
 use super::clients::ROOT;
+use super::host::replace_directory;
 use super::membership::standalone_file;
 use super::operator::Operator;
 use super::site::{QUERY_INTERVAL, Site, TIMEOUT};
@@ -98,17 +99,46 @@ impl Operator {
         if !self.saved_directories.contains(&id) || self.members.tolerance() == 0 {
             return Ok(false);
         }
-        self.site.await_end_of_faults()?;
-        self.settle()?;
-        self.site.stop(&[id])?;
-        if !self.site.await_write()? {
-            return Err(
-                Check::Recovery.broken(format!("no write succeeds while only server {id} is stopped"))
-            );
-        }
-        self.site.host_mut(id).is_damaged = true;
+        self.stop_minority(&[id])?;
         self.site.restart(id, |site| site.host(id).server.restore(&site.host(id).saved_directory()))?;
         self.settle().map(|()| true)
+    }
+
+    pub fn save_disk(&mut self, id: u8) -> Result<bool> {
+        if !self.members.contains(id) {
+            return Ok(false);
+        }
+        self.settle_if_needed()?;
+        let image = self.site.host(id).saved_disk();
+        self.site.host_mut(id).copy_disk(&image).map(|()| true)
+    }
+
+    /// Starts a server from an image of its disk, which may be from other members or an earlier cluster. Faults can follow once
+    /// the server has met the others.
+    pub fn roll_back(&mut self, id: u8) -> Result<bool> {
+        let image = self.site.host(id).saved_disk();
+        if !image.exists() || !self.members.contains(id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        self.stop_minority(&[id])?;
+        replace_directory(&image, &self.site.host(id).server.data())?;
+        self.has_rival = true;
+        self.site.start(&[id])?;
+        self.await_verdict(id).map(|()| true)
+    }
+
+    /// Stops servers whose data is about to be replaced, while the others have a leader and no fault.
+    pub fn stop_minority(&mut self, ids: &[u8]) -> Result<()> {
+        self.site.await_end_of_faults()?;
+        self.settle()?;
+        self.site.stop(ids)?;
+        if !self.site.await_write()? {
+            return Err(
+                Check::Recovery.broken(format!("no write succeeds while only servers {ids:?} are stopped"))
+            );
+        }
+        ids.iter().for_each(|&id| self.site.host_mut(id).is_damaged = true);
+        Ok(())
     }
 
     /// Returns whether a server can lose its data, after waiting for others to regain theirs if necessary.

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::check::Check;
 use super::members::Members;
 use super::step::Release;
 use crate::Result;
+use crate::isolation::run;
 use crate::plans::injector::State;
 use crate::server::{Server, file, four_letter};
 use crate::timeline::Timeline;
@@ -84,12 +85,34 @@ impl Host {
     }
 
     pub fn leads(&self) -> bool {
-        self.ask("srvr").lines().any(|line| matches!(line, "Mode: leader" | "Mode: standalone"))
+        self.ask("srvr").lines().any(is_leader_mode)
     }
 
     /// Returns the directory for a copy of its data.
     pub fn saved_directory(&self) -> PathBuf {
         self.server.data().with_file_name("saved")
+    }
+
+    /// Returns the directory for an image of its disk.
+    pub fn saved_disk(&self) -> PathBuf {
+        self.server.data().with_file_name("image")
+    }
+
+    /// Returns its epoch, if it is the leader.
+    pub fn leadership(&self) -> Option<u64> {
+        let answer = self.ask("srvr");
+        let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: 0x"))?;
+        answer.lines().any(is_leader_mode).then_some(u64::from_str_radix(zxid, 16).ok()? >> 32)
+    }
+
+    /// Copies its `dataDir` as a snapshot of the volume would, also while the server runs.
+    pub fn copy_disk(&mut self, to: &Path) -> Result<()> {
+        self.server.pause();
+        // A rename that was in progress can make the first attempt fail.
+        let copy = || replace_directory(&self.server.data(), to);
+        let copied = copy().or_else(|_| copy());
+        self.server.resume();
+        copied
     }
 
     /// Removes the contents of `dataDir` except `myid`.
@@ -122,4 +145,15 @@ impl Host {
         }
         Ok(())
     }
+}
+
+pub fn replace_directory(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        file(to, fs::remove_dir_all(to))?;
+    }
+    run("cp", &["-a", &from.display().to_string(), &to.display().to_string()])
+}
+
+fn is_leader_mode(line: &str) -> bool {
+    matches!(line, "Mode: leader" | "Mode: standalone")
 }

@@ -9,6 +9,9 @@ use crate::trees::Tree;
 use crate::workload::{lock, set};
 use crate::{Failure, Result};
 
+/// Each lab has one era. Their numbers follow this one, which production does not reach.
+const LAB_ERAS: u32 = 1_000;
+
 #[derive(Clone, Default)]
 pub struct SharedLedger(Arc<Mutex<Ledger>>);
 
@@ -24,6 +27,13 @@ pub struct Ledger {
     /// The current era. Each restore of a backup starts one, with its own znodes, because it reverts versions and tokens.
     pub era: u32,
     eras: BTreeMap<u32, Era>,
+    /// The number of labs so far. It rises after the data for a lab has been copied.
+    pub labs: u32,
+    /// The hosts whose clients belong to the lab.
+    pub lab_hosts: Vec<u8>,
+    /// Hosts whose clients must start no turn, and those whose clients are in one.
+    pub resting: Vec<u8>,
+    pub busy: BTreeSet<u8>,
     /// Znodes that were created on standalone servers, and that the operator has not discarded.
     pub standalone_writes: BTreeSet<String>,
     /// The invocation of the last acknowledged create, by host.
@@ -36,11 +46,27 @@ pub struct Ledger {
 struct Era {
     creates: Vec<set::Request>,
     lock_writes: Vec<lock::Write>,
+    /// The host that has acknowledged each version of a counter.
+    versions: BTreeMap<i32, u8>,
     /// Writes that were acknowledged after this time may be lost.
     backup: Option<u64>,
 }
 
 impl Ledger {
+    pub fn era_of(&self, host: u8) -> u32 {
+        if self.lab_hosts.contains(&host) { LAB_ERAS + self.labs } else { self.era }
+    }
+
+    /// Records an increment of the counter. Two leaders repeat a version long before a session expires and frees the lock.
+    pub fn record_version(&mut self, era: u32, host: u8, version: i32) {
+        if let Some(other) = self.eras.entry(era).or_default().versions.insert(version, host) {
+            let path = Paths::of(era).set;
+            let details =
+                format!("hosts {other} and {host} have both acknowledged version {version} of {path}");
+            self.violation.get_or_insert(Check::Leaders.violation(details));
+        }
+    }
+
     /// Records a create, with the time of its acknowledgement if there was one.
     pub fn record_create(
         &mut self,
@@ -73,15 +99,17 @@ impl Ledger {
         history.push(write);
     }
 
-    /// Whether a write that was sent after `time` has been acknowledged, by `host` or by any server.
+    /// Whether a write that was sent after `time` has been acknowledged, by `host` or by any production server.
     pub fn has_write_since(&self, time: u64, host: Option<u8>) -> bool {
-        self.last_write.iter().any(|(&id, &invoked)| invoked > time && host.is_none_or(|host| host == id))
+        let counts = |id| host.map_or(!self.lab_hosts.contains(&id), |host| host == id);
+        self.last_write.iter().any(|(&id, &invoked)| invoked > time && counts(id))
     }
 
     /// Accepts the loss of the writes that were acknowledged after a backup began, and starts a new era.
     pub fn revert_to(&mut self, backup: u64) {
         for era in 0..=self.era {
-            self.eras.entry(era).or_default().backup.get_or_insert(backup);
+            let kept = self.eras.entry(era).or_default().backup.get_or_insert(backup);
+            *kept = backup.min(*kept);
         }
         self.era += 1;
     }
@@ -96,7 +124,7 @@ impl Ledger {
         )
     }
 
-    /// Checks all writes against the final tree.
+    /// Checks production's writes against the final tree.
     pub fn check(&self, tree: &Tree) -> Result<()> {
         if let Some(violation) = &self.violation {
             return Err(Failure::Broken(violation.clone()));
@@ -104,7 +132,13 @@ impl Ledger {
         if let Some(path) = self.standalone_writes.iter().find(|path| !tree.contains_key(*path)) {
             return Err(Check::Writes.broken(format!("{path} is missing, and no message said to discard it")));
         }
-        self.eras.iter().try_for_each(|(&number, era)| era.check(tree, &Paths::of(number)))
+        self.eras.range(..LAB_ERAS).try_for_each(|(&number, era)| era.check(tree, &Paths::of(number)))
+    }
+
+    /// Checks the writes of the last lab against its final tree.
+    pub fn check_lab(&self, tree: &Tree) -> Result<()> {
+        let number = LAB_ERAS + self.labs;
+        self.eras.get(&number).map_or(Ok(()), |era| era.check(tree, &Paths::of(number)))
     }
 }
 
@@ -167,6 +201,19 @@ mod tests {
         }
         ledger.revert_to(5);
         assert!(ledger.check(&tree(&[])).unwrap_err().to_string().contains("a token after a higher one"));
+    }
+
+    #[test]
+    fn a_lab_has_its_own_writes_and_leader() {
+        let mut ledger = Ledger { labs: 1, lab_hosts: vec![6, 7], ..Ledger::default() };
+        ledger.record_create(ledger.era_of(6), 6, "a".into(), 1, Some(2));
+        assert!(!ledger.has_write_since(0, None));
+        assert!(ledger.check(&tree(&[])).is_ok());
+        assert!(ledger.check_lab(&tree(&[])).is_err());
+        for host in [1, 6, 7] {
+            ledger.record_version(ledger.era_of(host), host, 1);
+        }
+        assert!(ledger.violation.unwrap().contains("hosts 6 and 7"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use crate::plans::parameters::Parsed;
 
-/// Number of hosts. A server's id is the number of its host.
+/// Number of production hosts. A server's id is the number of its host.
 pub const HOSTS: u8 = 5;
 
 /// Whether each member votes, by id.
@@ -50,9 +50,31 @@ impl Members {
     }
 }
 
+/// Returns the spare host on which a copy of a server runs, under the same id.
+pub fn spare(id: u8) -> u8 {
+    id + HOSTS
+}
+
+/// Parses a production host or a spare one.
+pub fn any_host(text: &str) -> Parsed<u8> {
+    host_up_to(spare(HOSTS), text)
+}
+
+pub fn hosts(text: &str) -> Parsed<Vec<u8>> {
+    text.split(',').map(host).collect()
+}
+
+pub fn list(hosts: &[u8]) -> String {
+    hosts.iter().map(u8::to_string).collect::<Vec<_>>().join(",")
+}
+
 pub fn host(text: &str) -> Parsed<u8> {
-    let id = text.parse().ok().filter(|id| (1..=HOSTS).contains(id));
-    id.ok_or(format!("expected a host from 1 to {HOSTS}, found `{text}`"))
+    host_up_to(HOSTS, text)
+}
+
+fn host_up_to(last: u8, text: &str) -> Parsed<u8> {
+    let id = text.parse().ok().filter(|id| (1..=last).contains(id));
+    id.ok_or(format!("expected a host from 1 to {last}, found `{text}`"))
 }
 
 impl FromStr for Members {

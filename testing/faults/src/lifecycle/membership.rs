@@ -1,15 +1,19 @@
 //! Steps that write configuration files or change the members, as in `docs/manual/members.md`.
 
 use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use super::check::Check;
 use super::command::COMMAND_INTERVAL;
 use super::members::Members;
 use super::operator::Operator;
-use super::site::Site;
-use super::step::{Mistake, Release};
+use super::site::{Site, TIMEOUT};
+use super::step::{Mistake, Release, Setup};
 use crate::Result;
+use crate::server::file;
 
 /// Snapshots are frequent, so that servers also catch up and restart from them.
 const SETTINGS: &str = "tickTime=1000\ninitLimit=20\nsyncLimit=10\nsnapCount=100\npreAllocSize=64\nmaxClientCnxns=0\n\
@@ -25,6 +29,23 @@ pub fn standalone_file(address: SocketAddr) -> String {
 }
 
 impl Operator {
+    pub fn set_up(&mut self, setup: Setup) -> Result<()> {
+        match setup {
+            Setup::Reconfig => self.uses_reconfig = true,
+            Setup::Scripts => self.site.install_scripts()?,
+            Setup::SecretFile => {
+                let path = self.site.dir.join("quorum-secret");
+                file(
+                    &path,
+                    fs::write(&path, format!("{:032x}{:032x}\n", fastrand::u128(..), fastrand::u128(..))),
+                )?;
+                file(&path, fs::set_permissions(&path, Permissions::from_mode(0o600)))?;
+                self.secret_setting = format!("quorum.secretFile={}\n", path.display());
+            }
+        }
+        Ok(())
+    }
+
     pub fn form(&mut self, members: &Members) -> Result<()> {
         self.members = members.clone();
         for id in self.site.select(|host| !members.contains(host.server.id)) {
@@ -114,10 +135,25 @@ impl Operator {
 
     /// Runs `ostler reconfig`. If it fails, `settle` repeats it.
     pub fn request_members(&mut self) -> Result<()> {
-        let places = self.places(&self.members);
-        let options: Vec<_> = places.iter().map(|(id, place)| format!("--members={id}={place}")).collect();
-        let arguments: Vec<_> = ["reconfig"].into_iter().chain(options.iter().map(String::as_str)).collect();
-        self.site.administer(&arguments).map(drop)
+        let command = reconfig_command(&self.places(&self.members));
+        self.site.administer(&command.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+    }
+
+    /// Runs `ostler reconfig` on a host until it succeeds.
+    pub fn require_members(&mut self, id: u8, places: &BTreeMap<u8, String>) -> Result<()> {
+        let mut command = reconfig_command(places);
+        command.push(format!("--data-dir={}", self.site.host(id).server.data().display()));
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let output = self.site.run(&command.iter().map(String::as_str).collect::<Vec<_>>())?;
+            if output.succeeded {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(Check::Procedure.broken(format!("reconfig on host {id}: {}", output.stderr)));
+            }
+            self.site.sleep(COMMAND_INTERVAL)?;
+        }
     }
 
     /// Gives a host a file with these members, and starts or restarts it.
@@ -146,11 +182,12 @@ impl Operator {
     pub fn intend(&mut self, members: Members) -> Members {
         (self.is_changing, self.before_edit) = (true, None);
         self.saved_directories.clear();
+        self.cloned.clear();
         std::mem::replace(&mut self.members, members)
     }
 
     /// Completes the last change, and sets `reconfigEnabled` in a rolling restart.
-    fn prepare_change(&mut self, next: &Members, uses_reconfig: bool) -> Result<()> {
+    pub fn prepare_change(&mut self, next: &Members, uses_reconfig: bool) -> Result<()> {
         let switches = self.uses_reconfig != uses_reconfig;
         // If no voter in edited lines has the data, they bootstrap a second ensemble.
         let lacks_data =
@@ -169,7 +206,7 @@ impl Operator {
 
     /// Whether a server has the data of another cluster, with which new servers could form a majority.
     fn has_foreign_data(&self) -> bool {
-        self.site.hosts.iter().any(|host| host.standalone_write.is_some())
+        self.site.hosts.iter().any(|host| host.standalone_write.is_some()) || self.has_rival
     }
 
     fn file(&self, id: u8, members: &Members) -> String {
@@ -179,13 +216,18 @@ impl Operator {
         }
     }
 
-    fn ensemble_file(&self, places: &BTreeMap<u8, String>) -> String {
+    pub fn ensemble_file(&self, places: &BTreeMap<u8, String>) -> String {
         let lines: String = places.iter().map(|(id, place)| format!("server.{id}={place}\n")).collect();
-        format!("{SETTINGS}reconfigEnabled={}\n{lines}", self.uses_reconfig)
+        format!("{SETTINGS}{}reconfigEnabled={}\n{lines}", self.secret_setting, self.uses_reconfig)
     }
 
-    fn places(&self, members: &Members) -> BTreeMap<u8, String> {
+    pub fn places(&self, members: &Members) -> BTreeMap<u8, String> {
         let place = |id, votes| self.site.host(id).place(votes, self.site.host(id).ports.quorum);
         members.0.iter().map(|(&id, &votes)| (id, place(id, votes))).collect()
     }
+}
+
+fn reconfig_command(places: &BTreeMap<u8, String>) -> Vec<String> {
+    let options = places.iter().map(|(id, place)| format!("--members={id}={place}"));
+    ["reconfig".to_owned()].into_iter().chain(options).collect()
 }

@@ -27,9 +27,8 @@ impl Operator {
 
     /// Stops all servers under the current faults, and starts ZooKeeper on an export.
     pub fn export(&mut self) -> Result<()> {
-        if self.is_changing || self.site.hosts.iter().any(|host| host.is_damaged && host.is_enabled) {
-            self.settle()?;
-        }
+        self.remove_copies()?;
+        self.settle_if_needed()?;
         self.freeze_faults()?;
         let leader = self.site.leader();
         self.site.stop_all()?;

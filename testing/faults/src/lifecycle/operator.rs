@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use super::backup::Dispute;
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
+use super::copies::Lab;
 use super::members::{HOSTS, Members};
 use super::site::{Site, TIMEOUT};
-use super::step::{Release, Step, Victim};
+use super::step::{Release, Setup, Step, Victim};
 use super::trial::Outcome;
 use crate::Result;
 use crate::plans::condition::{Condition, Fault};
@@ -26,6 +28,16 @@ pub struct Operator {
     pub has_settled: bool,
     /// The value of `reconfigEnabled` on all hosts.
     pub uses_reconfig: bool,
+    /// The line with `quorum.secretFile`, or nothing.
+    pub secret_setting: String,
+    pub lab: Option<Lab>,
+    /// Voters that were cloned from the current cluster and membership.
+    pub cloned: BTreeSet<u8>,
+    /// The member that is on its spare host.
+    pub moved: Option<u8>,
+    /// Whether a member was restored or rolled back beside the majority since the ensemble last settled.
+    pub has_rival: bool,
+    pub dispute: Option<Dispute>,
     /// The start of the last successful backup on the timeline.
     pub backup: Option<u64>,
     /// Hosts with a copy of their directory from the current cluster and membership.
@@ -44,6 +56,12 @@ impl Operator {
             is_changing: true,
             has_settled: false,
             uses_reconfig: false,
+            secret_setting: String::new(),
+            lab: None,
+            cloned: BTreeSet::new(),
+            moved: None,
+            has_rival: false,
+            dispute: None,
             backup: None,
             saved_directories: BTreeSet::new(),
             is_named,
@@ -63,7 +81,7 @@ impl Operator {
         }
         // A fault must overlap the next step, and an adviser must be asked right after the last one.
         match step {
-            Step::Fault(..) | Step::Wipe(_) | Step::Settle => self.site.tick(),
+            Step::Fault(..) | Step::Partition(..) | Step::Wipe(_) | Step::Settle => self.site.tick(),
             _ => self.site.sleep(PAUSE),
         }
     }
@@ -83,9 +101,15 @@ impl Operator {
             {
                 Some("takeovers and exports, which need --zookeeper")
             }
-            Step::Fault(_, Condition { fault: Fault::Link(_) | Fault::Outage, .. }) if !options.netns => {
+            Step::Fault(_, Condition { fault: Fault::Link(_) | Fault::Outage, .. }) | Step::Partition(..)
+                if !options.netns =>
+            {
                 Some("link faults, which need --netns")
             }
+            Step::With(Setup::Scripts) if options.packaging.is_none() => {
+                Some("ZooKeeper's scripts, which need --packaging")
+            }
+            _ if step.needs_spares() && !options.netns => Some("clones and labs, which need --netns"),
             _ => None,
         }
     }
@@ -107,11 +131,15 @@ impl Operator {
     /// Returns whether the step applied.
     fn dispatch(&mut self, step: &Step) -> Result<bool> {
         let suits_zookeeper =
-            matches!(step, Step::TakeOver | Step::Restart(_) | Step::Fault(..) | Step::Settle);
+            step.is_fault() || matches!(step, Step::TakeOver | Step::Restart(_) | Step::Settle);
         if !suits_zookeeper && !self.members.0.is_empty() {
             self.take_over()?;
         }
+        if !step.is_fault() && self.vacated_host().is_some() {
+            self.remove_copies()?;
+        }
         match *step {
+            Step::With(setup) => self.set_up(setup).map(|()| true),
             Step::Install(release) => {
                 (1..=HOSTS).for_each(|id| self.site.install(id, release));
                 Ok(true)
@@ -134,7 +162,21 @@ impl Operator {
             }
             Step::Try(adviser, id) => self.try_stop(adviser, id),
             Step::Backup => self.back_up(),
-            Step::Restore(id) => self.restore(id),
+            Step::Rebuild { source, ref on, ref beside } => self.rebuild(source, on, beside),
+            Step::SaveDisk(id) => self.save_disk(id),
+            Step::RollBack(id) => self.roll_back(id),
+            Step::Clone { host, is_readdressed } => self.clone_host(host, is_readdressed),
+            Step::Lab { ref members, source, ref on } => self.make_lab(members, source, on),
+            Step::Move(id) => self.move_host(id),
+            Step::Reboot(victim) => self.reboot(victim),
+            Step::Reuse(id) => self.reuse(id),
+            Step::RemoveCopies => self.remove_copies().map(|()| true),
+            Step::Partition(ref side, lasts) => {
+                self.site.faults.advance();
+                self.site.faults.add_partition(side.clone(), lasts);
+                Ok(true)
+            }
+            Step::AwaitFaults => self.site.await_end_of_faults().map(|()| true),
             Step::Upgrade(id) => self.restart(id, Some(Release::Current)),
             Step::TakeOver => self.take_over(),
             Step::Export => self.export().map(|()| true),
@@ -154,12 +196,30 @@ impl Operator {
         self.site.restart(id, install).map(|()| true)
     }
 
-    fn schedule(&mut self, victim: Victim, condition: &Condition) -> bool {
-        let hosts = match victim {
+    fn hosts_of(&self, victim: Victim) -> Vec<u8> {
+        match victim {
             Victim::Host(id) => vec![id],
             Victim::Leader => self.site.leader().into_iter().collect(),
-            Victim::All => (1..=HOSTS).collect(),
-        };
+            Victim::All => self.site.all_hosts().map(|host| host.server.id).collect(),
+        }
+    }
+
+    fn reboot(&mut self, victim: Victim) -> Result<bool> {
+        let mut ids = self.hosts_of(victim);
+        ids.retain(|&id| self.site.all_hosts().any(|host| host.server.id == id && host.is_enabled));
+        for &id in &ids {
+            let host = self.site.host_mut(id);
+            host.server.kill()?;
+            host.has_refused_data = false;
+        }
+        self.site.faults.is_frozen = true;
+        self.site.await_start(&ids)?;
+        self.site.faults.is_frozen = false;
+        Ok(!ids.is_empty())
+    }
+
+    fn schedule(&mut self, victim: Victim, condition: &Condition) -> bool {
+        let hosts = self.hosts_of(victim);
         if hosts.is_empty() {
             return false;
         }

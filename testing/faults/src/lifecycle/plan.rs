@@ -18,7 +18,8 @@ impl Plan {
         let mut rest = steps.iter().skip_while(|step| step.is_preparation());
         if !matches!(rest.next(), Some(Step::Form(_))) {
             return Err(
-                "a plan needs a `form` step, which only `install` and `standalone` may precede".into()
+                "a plan needs a `form` step, which only `install`, `with` and `standalone` may precede"
+                    .into(),
             );
         }
         match rest.find(|step| step.is_preparation() || matches!(step, Step::Form(_))) {
@@ -68,11 +69,13 @@ mod tests {
 
     #[test]
     fn a_plan_prints_the_text_that_reproduces_it() {
-        let text = "install old; standalone 1; standalone 2 written; form 1,2,3; edit 1,2,3,4o on 4,1; await-edit; undo-edit; \
+        let text = "install old; with secret-file; standalone 1; standalone 2 written; form 1,2,3; edit 1,2,3,4o on 4,1; await-edit; undo-edit; \
                     edit 1,2,4; mistake 1 port; reconfig 1,2,3; restart 1; wipe 2; copy 1 to 2; save-directory 3; \
                     restore-directory 3; reinstall 1; reinstall 2 written; move-leader 3; try upgrade-check 1; backup; \
                     restore 2; upgrade 1; export; take-over; fault 1 down:for=1s; fault leader pause:at=1s,for=2s; \
-                    fault all outage:for=1s; settle";
+                    fault all outage:for=1s; settle; recover 1,2; restore 3 beside 1,2; save-disk 1; roll-back 1; clone 1; \
+                    clone 2 readdressed; lab 3 copy 3; lab 1,2,3 restore 1,2; reuse 3; partition 1,8 for 500ms; await-faults; \
+                    remove-copies; move 2; reboot 7";
         assert_eq!(text.replace("; ", "\n").parse::<Plan>().unwrap().to_string(), text);
     }
 

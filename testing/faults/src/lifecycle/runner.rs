@@ -25,6 +25,7 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
         binary: binary(arguments.binary.as_deref())?,
         old_binary: arguments.old_binary.as_deref().map(|old| binary(Some(old))).transpose()?,
         zookeeper: arguments.zookeeper.clone(),
+        packaging: arguments.packaging.clone(),
         netns: arguments.netns,
     };
     let (dir, temporary) = directory(arguments.dir.as_deref())?;

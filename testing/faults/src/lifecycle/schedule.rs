@@ -17,7 +17,8 @@ pub struct Schedule {
 
 struct Scheduled {
     hosts: Vec<u8>,
-    fault: Fault,
+    /// `None` is a partition between these hosts and the others.
+    fault: Option<Fault>,
     from: Duration,
     until: Duration,
 }
@@ -36,7 +37,16 @@ impl Schedule {
     pub fn add(&mut self, hosts: Vec<u8>, condition: &Condition) {
         let from = self.clock + condition.at;
         let until = from + condition.lasts.unwrap_or_default();
-        self.faults.push(Scheduled { hosts, fault: condition.fault, from, until });
+        self.faults.push(Scheduled { hosts, fault: Some(condition.fault), from, until });
+    }
+
+    pub fn add_partition(&mut self, hosts: Vec<u8>, lasts: Duration) {
+        self.faults.push(Scheduled { hosts, fault: None, from: self.clock, until: self.clock + lasts });
+    }
+
+    /// Returns one side of each active partition.
+    pub fn partitions(&self) -> Vec<Vec<u8>> {
+        self.active().filter(|it| it.fault.is_none()).map(|it| it.hosts.clone()).collect()
     }
 
     pub fn advance(&mut self) {
@@ -69,8 +79,8 @@ impl Schedule {
     /// Returns the combined effect of the active faults on a host.
     pub fn state(&self, host: u8) -> State {
         let mut state = State::default();
-        for scheduled in self.active().filter(|scheduled| scheduled.hosts.contains(&host)) {
-            state.add(scheduled.fault, 1.0, self.clock);
+        for fault in self.active().filter(|it| it.hosts.contains(&host)).filter_map(|it| it.fault) {
+            state.add(fault, 1.0, self.clock);
         }
         state
     }

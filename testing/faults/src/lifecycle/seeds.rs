@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::members::{HOSTS, Members};
+use super::members::{HOSTS, Members, list, spare};
 use super::plan::Plan;
 
 const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
@@ -13,8 +13,15 @@ pub fn plan(seed: u64) -> Plan {
     // Short plans are more frequent, because they cover more beginnings in the same time.
     let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
     generator.begin();
+    // In quarters. The other episodes need some seeds of their own, because those with copies have many steps.
+    let share_of_copies = generator.pick([0, 2, 3, 3]);
+    let length = length.max(generator.steps.len() + 1);
     while generator.steps.len() < length {
-        generator.episode();
+        if generator.rng.u8(..4) < share_of_copies {
+            generator.copy_episode();
+        } else {
+            generator.episode();
+        }
     }
     generator.steps.truncate(*STEPS.end());
     generator.steps.join(";").parse().expect("the generator writes valid steps")
@@ -49,6 +56,11 @@ impl Generator {
     fn begin(&mut self) {
         self.members = Members::of_voters(1..=self.pick([1, 3, 3, 3, 3, 5]));
         let form = format!("form {}", self.members);
+        for (setup, one_in) in [("reconfig", 2), ("secret-file", 3), ("scripts", 4)] {
+            if self.rng.u8(..one_in) == 0 {
+                self.push(format!("with {setup}"));
+            }
+        }
         match self.rng.u8(..12) {
             0..=4 => {
                 for host in 1..=HOSTS {
@@ -139,6 +151,104 @@ impl Generator {
         }
     }
 
+    /// Adds a step that makes a copy or a second cluster, and the faults that follow it.
+    fn copy_episode(&mut self) {
+        let voters = self.shuffled(self.members.voters());
+        let one = voters[0];
+        let (minority, majority) = voters.split_at(self.members.tolerance());
+        let some = &voters[..self.pick([1, 2, voters.len(), voters.len()]).min(voters.len())];
+        match self.rng.u8(..if minority.is_empty() { 6 } else { 18 }) {
+            0..=3 => {
+                let all = self.members.clone();
+                let three = Members::of_voters((1..=3).chain([one]));
+                let alone = Members::of_voters([one]);
+                let (lab, on) = self.pick([
+                    (&alone, &voters[..1]),
+                    (&three, &voters[..1]),
+                    (&all, some),
+                    (&all, &voters),
+                ]);
+                let source = if self.rng.bool() { "copy" } else { self.source() };
+                self.push(format!("lab {lab} {source} {}", list(on)));
+                let target = self.pick([one, spare(one)]);
+                self.aftermath(vec![target], spare(one));
+            }
+            4 | 5 => {
+                self.push(format!("save-disk {one}"));
+                if minority.is_empty() || self.rng.bool() {
+                    self.change_members();
+                } else {
+                    self.episode();
+                }
+                self.push(format!("roll-back {one}"));
+                self.aftermath(vec![one], one);
+            }
+            6..=8 => {
+                // Each side of the partition has a majority, if the clone counts.
+                let side = voters[..majority.len()].to_vec();
+                let (leader, address) = (self.pick(side.clone()), self.pick(["", " readdressed"]));
+                self.push(format!("move-leader {leader}"));
+                self.push(format!("clone {one}{address}"));
+                self.aftermath(side, spare(one));
+            }
+            9 | 10 => {
+                self.push(format!("reuse {one}"));
+                let side = self.pick([vec![one], (1..=HOSTS).collect()]);
+                self.aftermath(side, one);
+            }
+            11 => {
+                self.push(format!("move {one}"));
+                self.aftermath(voters[..majority.len()].to_vec(), spare(one));
+            }
+            12..=15 => {
+                let source = self.source();
+                // `recover` declares that the others are lost, so it may serve without having met them.
+                if source == "restore" && self.rng.u8(..3) == 0 {
+                    self.push(format!("partition {one} for 6s"));
+                }
+                self.push(format!("{source} {}", list(some)));
+                self.aftermath(vec![one], one);
+            }
+            _ => {
+                let source = self.source();
+                let (on, beside) =
+                    self.pick([(minority, majority), (minority, majority), (majority, minority)]);
+                let on = &on[..self.rng.usize(1..=on.len())];
+                self.push(format!("{source} {} beside {}", list(on), list(beside)));
+                self.aftermath(on.to_vec(), on[0]);
+            }
+        }
+    }
+
+    /// Returns a command that makes a new cluster, after taking a backup if it needs one.
+    fn source(&mut self) -> &'static str {
+        if self.rng.u8(..5) < 2 {
+            return "recover";
+        }
+        self.push("backup");
+        "restore"
+    }
+
+    /// Adds a partition, which mostly cuts off `side`, and a reboot during or after it.
+    fn aftermath(&mut self, mut side: Vec<u8>, copy: u8) {
+        if self.rng.u8(..4) == 0 {
+            side.extend((1..=spare(HOSTS)).filter(|_| self.rng.u8(..3) == 0));
+        }
+        side.sort_unstable();
+        side.dedup();
+        // The long ones outlast the servers' timeouts of 5 s.
+        let lasts = self.pick([3_000, 8_000, 8_000]);
+        self.push(format!("partition {} for {lasts}ms", list(&side)));
+        let (copy, member) = (copy.to_string(), self.pick(self.members.ids()).to_string());
+        let victim = self.pick([&copy, &copy, &member, "all"]);
+        let mut steps = [format!("reboot {victim}"), "await-faults".to_owned()];
+        self.rng.shuffle(&mut steps);
+        self.steps.extend(steps);
+        if self.rng.u8(..4) == 0 {
+            self.push("remove-copies");
+        }
+    }
+
     fn try_stop(&mut self, host: u8) {
         let adviser = self.pick(["upgrade-check", "upgrade-check", "drain", "status", "mntr"]);
         self.push(format!("try {adviser} {host}"));
@@ -168,10 +278,7 @@ impl Generator {
         } else {
             let mut on = self.shuffled(next.ids());
             on.truncate(self.rng.usize(1..=on.len() + 2));
-            self.push(format!(
-                "edit {next} on {}",
-                on.iter().map(u8::to_string).collect::<Vec<_>>().join(",")
-            ));
+            self.push(format!("edit {next} on {}", list(&on)));
             if next.can_become(&self.members) && self.rng.u8(..3) == 0 {
                 if on.len() > next.0.len() / 2 && self.rng.u8(..3) > 0 {
                     self.push("await-edit");
@@ -234,6 +341,6 @@ mod tests {
                 steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
             );
         }
-        assert_eq!(kinds.len(), 23, "{kinds:?}");
+        assert_eq!(kinds.len(), 35, "{kinds:?}");
     }
 }

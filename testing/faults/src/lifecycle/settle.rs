@@ -26,12 +26,24 @@ const MAX_REMEDIES: u32 = 8;
 /// Words of the servers' messages.
 const DRAINED: &str = "it is drained";
 const OTHER_CLUSTER: &str = "another cluster";
+const DISCARD: &str = "out of dataDir";
 const LINES_FILE: &str = "ostler-server-lines";
 
 /// The reason why the ensemble has not settled yet.
 type Obstacle = Option<String>;
 
+/// Whether a server's message says that its data conflicts with that of other servers.
+pub fn names_conflict(text: &str) -> bool {
+    text.contains(OTHER_CLUSTER) || text.contains(DISCARD)
+}
+
 impl Operator {
+    /// Settles unless the members are the intended ones and all have their data.
+    pub fn settle_if_needed(&mut self) -> Result<()> {
+        let is_damaged = self.site.hosts.iter().any(|host| host.is_damaged && host.is_enabled);
+        if self.is_changing || is_damaged { self.settle() } else { Ok(()) }
+    }
+
     /// Suspends the faults meanwhile, so that they still overlap a step that has to settle first.
     pub fn settle(&mut self) -> Result<()> {
         let faults = std::mem::replace(&mut self.site.faults, Schedule::new());
@@ -76,7 +88,7 @@ impl Operator {
             let host = self.site.host_mut(id);
             (host.is_damaged, host.standalone_write) = (false, None);
         }
-        self.has_settled = true;
+        (self.has_settled, self.has_rival, self.dispute) = (true, false, None);
         self.site.timeline.record(format!("settled with members {members}"));
         Ok(())
     }
@@ -162,10 +174,16 @@ impl Operator {
         }
         let status = self.site.status(&self.members)?.stdout;
         let lines = self.members.ids().into_iter().zip(status.lines());
-        let foreign =
-            lines.filter(|(_, line)| line.contains(OTHER_CLUSTER)).map(|(id, _)| self.site.host(id));
+        let foreign = lines.filter(|(_, line)| names_conflict(line)).map(|(id, _)| id);
+        let foreign: Vec<_> = foreign.collect();
+        if !foreign.is_empty()
+            && let Some(dispute) = self.dispute
+        {
+            return self.end_dispute(dispute, &foreign);
+        }
         // Once the ensemble has served, its data is the wanted one. Before that, the operator keeps the lowest id's.
-        let unwanted = foreign.filter(|host| host.is_damaged || !self.has_settled);
+        let unwanted =
+            foreign.iter().map(|&id| self.site.host(id)).filter(|host| host.is_damaged || !self.has_settled);
         if let Some(id) =
             unwanted.max_by_key(|host| host.standalone_write.is_some()).map(|host| host.server.id)
         {

@@ -1,5 +1,6 @@
 //! The hosts and their network. Every wait goes through [`Site::wait`], which keeps faults and supervisors running.
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use ostler_testkit::ports;
 
 use super::host::{Host, Ports};
 use super::ledger::SharedLedger;
-use super::members::{HOSTS, Members};
+use super::members::{HOSTS, Members, spare};
 use super::schedule::Schedule;
 use super::step::Release;
 use super::trial::Options;
@@ -17,7 +18,7 @@ use crate::plans::deployment::Program;
 use crate::plans::injector::State;
 use crate::plans::links::Links;
 use crate::preload::Library;
-use crate::server::{POLL_INTERVAL, Server};
+use crate::server::{POLL_INTERVAL, Server, file};
 use crate::timeline::Timeline;
 use crate::{Failure, Result};
 
@@ -31,15 +32,23 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTART_WAIT: Duration = Duration::from_secs(1);
 const PORTS_PER_HOST: usize = 5;
 const ZOOKEEPER_HEAP_MIB: u64 = 128;
+/// The files below `packaging` that start a server on a host.
+const SCRIPTS: [&str; 3] = ["image/bin/zkServer.sh", "image/bin/zkCommon.sh", "packages/zkEnv.sh"];
+const JVM_FLAGS: &str = "SERVER_JVMFLAGS=-Xmx1g -Djute.maxbuffer=2000000";
 
 pub struct Site {
     pub hosts: Vec<Host>,
+    /// The hosts for copies, if the plan needs them. Each has the id and the ports of a production host.
+    pub spares: Vec<Host>,
     pub faults: Schedule,
     pub ledger: SharedLedger,
     pub timeline: Timeline,
     pub options: Options,
     pub dir: PathBuf,
-    links: Option<Links>,
+    pub links: Option<Links>,
+    /// The script that starts the current release, if one does.
+    script: Option<PathBuf>,
+    partitions: Vec<Vec<u8>>,
     /// The faults of each host at the last tick.
     states: Vec<State>,
     _reserved: ports::Ports,
@@ -47,23 +56,29 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn new(options: &Options, dir: &Path) -> Result<Site> {
+    pub fn new(options: &Options, has_spares: bool, dir: &Path) -> Result<Site> {
+        let count = if has_spares { spare(HOSTS) } else { HOSTS };
         let library = Library::build(&options.binary).map_err(Failure::Run)?;
-        let make_links = || Network::make(HOSTS).and_then(|_| Links::make(HOSTS));
+        let make_links = || Network::make(count).and_then(|_| Links::make(count));
         let links = options.netns.then(make_links).transpose()?;
         let reserved = ports::Ports::reserve(PORTS_PER_HOST * usize::from(HOSTS));
         let reserved = reserved.map_err(|error| Failure::Run(format!("no free port: {error}")))?;
         let mut hosts = Vec::new();
-        for (id, ports) in (1..).zip(reserved.as_chunks::<PORTS_PER_HOST>().0) {
+        for (id, (myid, ports)) in
+            (1..=count).zip((1..).zip(reserved.as_chunks::<PORTS_PER_HOST>().0).cycle())
+        {
             let &[client, quorum, election, standalone, unused] = ports;
             let ip = if options.netns { network::address(id) } else { Ipv4Addr::LOCALHOST.to_string() };
             let address = format!("{ip}:{client}").parse().expect("the address is numeric");
             let name = format!("server-{id}");
             let control = Some(library.control(&name)?);
-            let server = Server::new(dir.join(name), id, address, &options.binary, options.netns, control)?;
+            let mut server =
+                Server::new(dir.join(name), id, address, &options.binary, options.netns, control)?;
+            server.myid = myid;
             hosts.push(Host::new(server, Ports { quorum, election, standalone, unused }));
         }
         Ok(Site {
+            spares: hosts.split_off(HOSTS.into()),
             hosts,
             faults: Schedule::new(),
             ledger: SharedLedger::default(),
@@ -71,21 +86,31 @@ impl Site {
             options: options.clone(),
             dir: dir.to_owned(),
             links,
-            states: vec![State::default(); HOSTS.into()],
+            script: None,
+            partitions: Vec::new(),
+            states: vec![State::default(); count.into()],
             _reserved: reserved,
             _library: library,
         })
     }
 
     pub fn host(&self, id: u8) -> &Host {
-        &self.hosts[usize::from(id) - 1]
+        self.all_hosts().nth(usize::from(id) - 1).expect("the plan has this host")
     }
 
     pub fn host_mut(&mut self, id: u8) -> &mut Host {
-        &mut self.hosts[usize::from(id) - 1]
+        self.hosts
+            .iter_mut()
+            .chain(&mut self.spares)
+            .nth(usize::from(id) - 1)
+            .expect("the plan has this host")
     }
 
-    /// Returns the ids of the hosts that meet a condition.
+    pub fn all_hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.iter().chain(&self.spares)
+    }
+
+    /// Returns the ids of the production hosts that meet a condition.
     pub fn select(&self, condition: impl Fn(&Host) -> bool) -> Vec<u8> {
         self.hosts.iter().filter(|host| condition(host)).map(|host| host.server.id).collect()
     }
@@ -112,9 +137,34 @@ impl Site {
     /// Sets the program for the host's next start.
     pub fn install(&mut self, id: u8, release: Release) {
         let program = self.program(release).expect("steps without their option are left out");
+        let script = self.script.clone().filter(|_| release == Release::Current);
         let host = self.host_mut(id);
-        host.server.install(program.binary(), program.arguments(ZOOKEEPER_HEAP_MIB));
+        match script {
+            Some(script) => {
+                let arguments =
+                    vec![JVM_FLAGS.into(), script.display().to_string(), "start-foreground".into()];
+                host.server.install(Path::new("env"), arguments);
+            }
+            None => host.server.install(program.binary(), program.arguments(ZOOKEEPER_HEAP_MIB)),
+        }
         host.release = release;
+    }
+
+    /// Lays out ZooKeeper's scripts as the archive does, and starts the current release through them from now on.
+    pub fn install_scripts(&mut self) -> Result<()> {
+        let Some(packaging) = self.options.packaging.as_ref().filter(|_| self.script.is_none()) else {
+            return Ok(());
+        };
+        let bin = self.dir.join("bin");
+        file(&bin, fs::create_dir(&bin))?;
+        for script in SCRIPTS.map(|script| packaging.join(script)) {
+            file(&script, fs::copy(&script, bin.join(script.file_name().expect("it is a file"))))?;
+        }
+        file(&bin, std::os::unix::fs::symlink(&self.options.binary, bin.join("ostler")))?;
+        self.script = Some(bin.join("zkServer.sh"));
+        let releases: Vec<_> = self.all_hosts().map(|host| (host.server.id, host.release)).collect();
+        releases.into_iter().for_each(|(id, release)| self.install(id, release));
+        Ok(())
     }
 
     /// Stops servers with SIGTERM, all at once.
@@ -140,6 +190,14 @@ impl Site {
         self.tick()
     }
 
+    /// Waits until each of these servers answers, has refused its data, or has a fault.
+    pub fn await_start(&mut self, ids: &[u8]) -> Result<()> {
+        let is_done = |host: &Host| {
+            host.has_refused_data || host.applied != State::default() || !host.ask("srvr").is_empty()
+        };
+        self.wait(TIMEOUT, QUERY_INTERVAL, |site| ids.iter().all(|&id| is_done(site.host(id)))).map(drop)
+    }
+
     /// Stops a server, changes its host, and starts it again.
     pub fn restart(&mut self, id: u8, change: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
         let was_serving = self.host(id).serves();
@@ -162,10 +220,18 @@ impl Site {
         }
     }
 
-    /// Returns whether any server acknowledges a new write in time.
+    /// Returns whether any production server acknowledges a new write in time.
     pub fn await_write(&mut self) -> Result<bool> {
         let now = self.timeline.now();
         self.wait(TIMEOUT, POLL_INTERVAL, |site| site.ledger.lock().has_write_since(now, None))
+    }
+
+    /// Returns whether each of these servers acknowledges a new write within `limit`.
+    pub fn await_writes(&mut self, ids: &[u8], limit: Duration) -> Result<bool> {
+        let now = self.timeline.now();
+        self.wait(limit, POLL_INTERVAL, |site| {
+            ids.iter().all(|&id| site.ledger.lock().has_write_since(now, Some(id)))
+        })
     }
 
     pub fn await_end_of_faults(&mut self) -> Result<()> {
@@ -208,7 +274,15 @@ impl Site {
             return Err(Failure::Broken(violation));
         }
         self.faults.advance();
-        let states: Vec<_> = (1..=HOSTS).map(|id| self.faults.state(id)).collect();
+        let partitions = self.faults.partitions();
+        if partitions != self.partitions {
+            self.timeline.record(format!("partitions cut off {partitions:?}"));
+            self.faults.changed = Some(Instant::now());
+            let is_cut = |from, to| partitions.iter().any(|side| side.contains(&from) != side.contains(&to));
+            self.links.iter().for_each(|links| links.cut(is_cut));
+            self.partitions = partitions;
+        }
+        let states: Vec<_> = self.all_hosts().map(|host| self.faults.state(host.server.id)).collect();
         if states != self.states {
             let faulty: Vec<_> = (1..)
                 .zip(&states)
@@ -222,6 +296,7 @@ impl Site {
         }
         self.hosts
             .iter_mut()
+            .chain(&mut self.spares)
             .zip(&self.states)
             .try_for_each(|(host, state)| host.supervise(state, &self.timeline))
     }

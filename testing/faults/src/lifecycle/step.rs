@@ -2,18 +2,20 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
-use super::members::{Members, host};
+use super::members::{Members, any_host, host, hosts, list};
 use crate::plans::condition::{Condition, Fault};
-use crate::plans::parameters::Parsed;
+use crate::plans::parameters::{Parsed, duration};
 use crate::plans::plan::name;
 
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Installs another program on all hosts.
     Install(Release),
+    With(Setup),
     /// Runs a host without server lines. If `is_written`, a client creates a znode on it.
     Standalone {
         host: u8,
@@ -49,8 +51,37 @@ pub enum Step {
     /// Asks whether a server can be stopped, and stops it if so.
     Try(Adviser, u8),
     Backup,
-    /// Restores the last backup on a host, and adds the other members.
-    Restore(u8),
+    /// Makes a new cluster on each host in `on`. Those in `beside` keep running, and the other members are emptied.
+    Rebuild {
+        source: Source,
+        on: Vec<u8>,
+        beside: Vec<u8>,
+    },
+    /// Takes an image of a running server's disk.
+    SaveDisk(u8),
+    RollBack(u8),
+    /// Starts a copy of a member's host on its spare one. If `is_readdressed`, its own line gets the new address.
+    Clone {
+        host: u8,
+        is_readdressed: bool,
+    },
+    /// Moves a member's disk and address to its spare host. Then the old host boots again.
+    Move(u8),
+    /// Starts a second ensemble on the spare hosts. The servers in `on` get production's data: as it is, or rebuilt from `source`.
+    Lab {
+        members: Members,
+        source: Option<Source>,
+        on: Vec<u8>,
+    },
+    /// Gives a member's address and id to a new, empty ensemble.
+    Reuse(u8),
+    /// Checks that the copies do no harm, and removes them.
+    RemoveCopies,
+    /// Cuts these hosts off from the others, during the following steps.
+    Partition(Vec<u8>, Duration),
+    AwaitFaults,
+    /// Kills servers, and prolongs the faults until they have started again.
+    Reboot(Victim),
     Upgrade(u8),
     TakeOver,
     Export,
@@ -58,6 +89,25 @@ pub enum Step {
     Fault(Victim, Condition),
     /// Ends the faults, makes all files agree, and requires the ensemble to serve.
     Settle,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Setup {
+    /// `reconfigEnabled=true`.
+    Reconfig,
+    /// All hosts have the same `quorum.secretFile`.
+    SecretFile,
+    /// `zkServer.sh` starts the servers, with a setting in `SERVER_JVMFLAGS`.
+    Scripts,
+}
+
+/// The command that makes a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Source {
+    /// From the last backup.
+    Restore,
+    /// From the server's own data.
+    Recover,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -96,7 +146,15 @@ pub enum Victim {
 impl Step {
     /// Whether the step precedes `form`.
     pub fn is_preparation(&self) -> bool {
-        matches!(self, Step::Install(_) | Step::Standalone { .. })
+        matches!(self, Step::Install(_) | Step::With(_) | Step::Standalone { .. })
+    }
+
+    pub fn needs_spares(&self) -> bool {
+        matches!(self, Step::Clone { .. } | Step::Lab { .. } | Step::Move(_) | Step::Reuse(_))
+    }
+
+    pub fn is_fault(&self) -> bool {
+        matches!(self, Step::Fault(..) | Step::Partition(..) | Step::AwaitFaults | Step::Reboot(_))
     }
 }
 
@@ -111,12 +169,10 @@ impl FromStr for Step {
             ["standalone", id] | ["standalone", id, "written"] => {
                 Step::Standalone { host: host(id)?, is_written }
             }
+            ["with", setup] => Step::With(Setup::from_str(setup, false)?),
             ["form", members] => Step::Form(members.parse()?),
             ["edit", members] => Step::Edit { members: members.parse()?, on: None },
-            ["edit", members, "on", hosts] => {
-                let on = Some(hosts.split(',').map(host).collect::<Parsed<_>>()?);
-                Step::Edit { members: members.parse()?, on }
-            }
+            ["edit", members, "on", on] => Step::Edit { members: members.parse()?, on: Some(hosts(on)?) },
             ["await-edit"] => Step::AwaitEdit,
             ["undo-edit"] => Step::UndoEdit,
             ["mistake", id, mistake] => Step::Mistake(host(id)?, Mistake::from_str(mistake, false)?),
@@ -132,13 +188,34 @@ impl FromStr for Step {
             ["move-leader", id] => Step::MoveLeader(host(id)?),
             ["try", adviser, id] => Step::Try(Adviser::from_str(adviser, false)?, host(id)?),
             ["backup"] => Step::Backup,
-            ["restore", id] => Step::Restore(host(id)?),
+            [source @ ("restore" | "recover"), on] => {
+                Step::Rebuild { source: Source::from_str(source, false)?, on: hosts(on)?, beside: Vec::new() }
+            }
+            [source, on, "beside", beside] => Step::Rebuild {
+                source: Source::from_str(source, false)?,
+                on: hosts(on)?,
+                beside: hosts(beside)?,
+            },
+            ["save-disk", id] => Step::SaveDisk(host(id)?),
+            ["roll-back", id] => Step::RollBack(host(id)?),
+            ["clone", id] => Step::Clone { host: host(id)?, is_readdressed: false },
+            ["clone", id, "readdressed"] => Step::Clone { host: host(id)?, is_readdressed: true },
+            ["lab", members, source, on] => {
+                let source = (source != "copy").then(|| Source::from_str(source, false)).transpose()?;
+                Step::Lab { members: members.parse()?, source, on: hosts(on)? }
+            }
+            ["move", id] => Step::Move(host(id)?),
+            ["reuse", id] => Step::Reuse(host(id)?),
+            ["remove-copies"] => Step::RemoveCopies,
+            ["partition", side, "for", time] => {
+                Step::Partition(side.split(',').map(any_host).collect::<Parsed<_>>()?, duration(time)?)
+            }
+            ["await-faults"] => Step::AwaitFaults,
             ["upgrade", id] => Step::Upgrade(host(id)?),
             ["take-over"] => Step::TakeOver,
             ["export"] => Step::Export,
-            ["fault", "leader", text] => Step::Fault(Victim::Leader, condition(text)?),
-            ["fault", "all", text] => Step::Fault(Victim::All, condition(text)?),
-            ["fault", id, text] => Step::Fault(Victim::Host(host(id)?), condition(text)?),
+            ["fault", victim, text] => Step::Fault(victim.parse()?, condition(text)?),
+            ["reboot", victim] => Step::Reboot(victim.parse()?),
             ["settle"] => Step::Settle,
             _ => return Err("unknown step; docs/internals/fault-injection.md lists the steps".into()),
         })
@@ -166,10 +243,11 @@ impl fmt::Display for Step {
         match self {
             Step::Install(release) => write!(f, "install {}", name(release)),
             Step::Standalone { host, is_written } => write!(f, "standalone {host}{}", written(is_written)),
+            Step::With(setup) => write!(f, "with {}", name(setup)),
             Step::Form(members) => write!(f, "form {members}"),
             Step::Edit { members, on: None } => write!(f, "edit {members}"),
             Step::Edit { members, on: Some(on) } => {
-                write!(f, "edit {members} on {}", on.iter().map(u8::to_string).collect::<Vec<_>>().join(","))
+                write!(f, "edit {members} on {}", list(on))
             }
             Step::AwaitEdit => f.write_str("await-edit"),
             Step::UndoEdit => f.write_str("undo-edit"),
@@ -184,14 +262,53 @@ impl fmt::Display for Step {
             Step::MoveLeader(host) => write!(f, "move-leader {host}"),
             Step::Try(adviser, host) => write!(f, "try {} {host}", name(adviser)),
             Step::Backup => f.write_str("backup"),
-            Step::Restore(host) => write!(f, "restore {host}"),
+            Step::Rebuild { source, on, beside } if beside.is_empty() => {
+                write!(f, "{} {}", name(source), list(on))
+            }
+            Step::Rebuild { source, on, beside } => {
+                write!(f, "{} {} beside {}", name(source), list(on), list(beside))
+            }
+            Step::SaveDisk(host) => write!(f, "save-disk {host}"),
+            Step::RollBack(host) => write!(f, "roll-back {host}"),
+            Step::Clone { host, is_readdressed: false } => write!(f, "clone {host}"),
+            Step::Clone { host, is_readdressed: true } => write!(f, "clone {host} readdressed"),
+            Step::Lab { members, source: None, on } => write!(f, "lab {members} copy {}", list(on)),
+            Step::Lab { members, source: Some(source), on } => {
+                write!(f, "lab {members} {} {}", name(source), list(on))
+            }
+            Step::Move(host) => write!(f, "move {host}"),
+            Step::Reuse(host) => write!(f, "reuse {host}"),
+            Step::RemoveCopies => f.write_str("remove-copies"),
+            Step::Partition(side, time) => write!(f, "partition {} for {}ms", list(side), time.as_millis()),
+            Step::AwaitFaults => f.write_str("await-faults"),
             Step::Upgrade(host) => write!(f, "upgrade {host}"),
             Step::TakeOver => f.write_str("take-over"),
             Step::Export => f.write_str("export"),
-            Step::Fault(Victim::Host(host), condition) => write!(f, "fault {host} {}", condition.text),
-            Step::Fault(Victim::Leader, condition) => write!(f, "fault leader {}", condition.text),
-            Step::Fault(Victim::All, condition) => write!(f, "fault all {}", condition.text),
+            Step::Fault(victim, condition) => write!(f, "fault {victim} {}", condition.text),
+            Step::Reboot(victim) => write!(f, "reboot {victim}"),
             Step::Settle => f.write_str("settle"),
+        }
+    }
+}
+
+impl FromStr for Victim {
+    type Err = String;
+
+    fn from_str(text: &str) -> Parsed<Victim> {
+        match text {
+            "leader" => Ok(Victim::Leader),
+            "all" => Ok(Victim::All),
+            id => any_host(id).map(Victim::Host),
+        }
+    }
+}
+
+impl fmt::Display for Victim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Victim::Host(id) => write!(f, "{id}"),
+            Victim::Leader => f.write_str("leader"),
+            Victim::All => f.write_str("all"),
         }
     }
 }

@@ -9,6 +9,7 @@ use super::clients::{Clients, ROOT};
 use super::operator::Operator;
 use super::plan::Plan;
 use super::site::Site;
+use super::step::Step;
 use crate::plans::trial::{INPUT, OUTPUT, read, spawn, write};
 use crate::workload::round::block_on;
 use crate::{Failure, Result, isolation, trees};
@@ -26,6 +27,7 @@ pub struct Options {
     pub binary: PathBuf,
     pub old_binary: Option<PathBuf>,
     pub zookeeper: Option<String>,
+    pub packaging: Option<PathBuf>,
     pub netns: bool,
 }
 
@@ -62,7 +64,8 @@ impl Trial {
     }
 
     fn run(&self, dir: &Path) -> Result<Outcome> {
-        let mut operator = Operator::new(Site::new(&self.options, dir)?, self.is_named);
+        let has_spares = self.options.netns && self.plan.steps().iter().any(Step::needs_spares);
+        let mut operator = Operator::new(Site::new(&self.options, has_spares, dir)?, self.is_named);
         match self.perform(&mut operator) {
             Err(Failure::Broken(violation)) => {
                 operator.site.timeline.record(format!("BROKEN: {violation}"));
@@ -78,6 +81,7 @@ impl Trial {
         let clients = Clients::start(&operator.site);
         self.plan.steps().iter().try_for_each(|step| operator.perform(step))?;
         operator.site.await_end_of_faults()?;
+        operator.remove_copies()?;
         // A wrong file must not have changed the members either.
         operator.is_changing = true;
         operator.settle()?;

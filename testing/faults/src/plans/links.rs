@@ -15,6 +15,9 @@ const DEVICE: &str = "peers";
 const MTU: usize = 1_500;
 /// Capacity of a link's queue. Routers are commonly given about one long round trip of buffer.
 const MAX_QUEUE: Duration = Duration::from_millis(200);
+/// Flags of a TCP header.
+const SYN: u8 = 0x02;
+const ACK: u8 = 0x10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Quality {
@@ -104,6 +107,14 @@ impl Links {
         received
     }
 
+    /// Returns the pairs of ids of which the first has tried to connect to the second since the last call.
+    pub fn take_dials(&self) -> Vec<(u8, u8)> {
+        self.lock()
+            .iter_mut()
+            .filter_map(|(&ids, link)| std::mem::take(&mut link.is_dialed).then_some(ids))
+            .collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(u8, u8), Link>> {
         self.0.lock().expect("lock poisoned")
     }
@@ -114,6 +125,7 @@ impl Links {
         while let Ok(length) = source.recv(&mut buffer) {
             let Some((to, header, payload)) = parse_tcp(&buffer[..length]) else { continue };
             let arrival = self.lock().get_mut(&(from, to)).and_then(|link| {
+                link.is_dialed |= header[13] & (SYN | ACK) == SYN;
                 link.carries(header).then_some(())?;
                 link.admit(length, Instant::now(), &mut rng).inspect(|_| link.payload += payload)
             });
@@ -130,6 +142,7 @@ impl Links {
 struct Link {
     quality: Quality,
     is_cut: bool,
+    is_dialed: bool,
     /// While old connections are half-open: the ports of the others.
     new_connections: Option<BTreeSet<[u8; 4]>>,
     busy_until: Option<Instant>,
@@ -139,7 +152,7 @@ struct Link {
 impl Link {
     /// Whether the connection of a TCP segment works in this direction.
     fn carries(&mut self, header: &TcpHeader) -> bool {
-        let (ports, is_syn) = ([header[0], header[1], header[2], header[3]], header[13] & 2 != 0);
+        let (ports, is_syn) = ([header[0], header[1], header[2], header[3]], header[13] & SYN != 0);
         if let (true, Some(connections)) = (is_syn, &mut self.new_connections) {
             connections.insert(ports);
         }

@@ -1,0 +1,181 @@
+//! Steps that run copies of production on the spare hosts. A clone's file leads to production, and its client counts as one of
+//! production's. The lab is a second ensemble, whose files name only its own hosts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::check::Check;
+use super::members::{HOSTS, Members, spare};
+use super::operator::Operator;
+use super::step::{Release, Source};
+use crate::Result;
+
+/// Time for a copy that has started to contact other servers.
+pub const CONTACT: Duration = Duration::from_millis(1_500);
+
+#[derive(Clone)]
+pub struct Lab {
+    pub hosts: Vec<u8>,
+    /// The values of its `server.N` lines.
+    pub places: BTreeMap<u8, String>,
+    /// The hosts with data, if the lab was made in a way that may end in a refusal. Otherwise it must serve.
+    pub may_refuse: Vec<u8>,
+    /// The host on which the others have to be added by `reconfig`.
+    pub founder: Option<u8>,
+}
+
+impl Operator {
+    pub fn clone_host(&mut self, id: u8, is_readdressed: bool) -> Result<bool> {
+        // Nothing tells the clone of an only voter from its original.
+        if !self.members.contains(id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        let clone = spare(id);
+        if self.site.host(clone).is_enabled {
+            self.remove_copies()?;
+        }
+        self.settle_if_needed()?;
+        self.copy_to_spare(id)?;
+        let (host, mut places) = (self.site.host(clone), self.places(&self.members));
+        let mut place = host.place(self.members.0[&id], host.ports.quorum);
+        if !is_readdressed {
+            let [own, original] = [clone, id].map(|id| self.site.host(id).server.address.ip().to_string());
+            place = place.replacen(&own, &original, 1).replace(&own, "0.0.0.0");
+        }
+        places.insert(id, place);
+        host.server.configure(&format!("quorumListenOnAllIPs=true\n{}", self.ensemble_file(&places)))?;
+        self.site.host_mut(clone).is_damaged = true;
+        self.cloned.extend(self.members.0[&id].then_some(id));
+        self.start_copies(&[clone]).map(|()| true)
+    }
+
+    pub fn move_host(&mut self, id: u8) -> Result<bool> {
+        if !self.members.contains(id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        self.remove_copies()?;
+        self.prepare_change(&self.members.clone(), true)?;
+        self.stop_minority(&[id])?;
+        self.copy_to_spare(id)?;
+        let Lab { hosts, places, .. } =
+            self.lab_of(&self.members, |member| if member == id { spare(id) } else { member });
+        self.site.host(spare(id)).server.configure(&self.ensemble_file(&places))?;
+        self.site.host_mut(spare(id)).is_damaged = false;
+        self.site.start(&[spare(id)])?;
+        self.require_members(*hosts.iter().min().expect("there are three voters"), &places)?;
+        self.require_service(&hosts, Check::Procedure)?;
+        self.moved = Some(id);
+        self.start_copies(&[id]).map(|()| true)
+    }
+
+    pub fn make_lab(&mut self, members: &Members, source: Option<Source>, on: &[u8]) -> Result<bool> {
+        let is_voter = |id| self.members.voters().contains(id) && members.voters().contains(id);
+        if !on.iter().all(is_voter) || (source == Some(Source::Restore) && self.backup.is_none()) {
+            return Ok(false);
+        }
+        self.remove_copies()?;
+        self.settle_if_needed()?;
+        for &id in on {
+            if source != Some(Source::Restore) {
+                self.copy_to_spare(id)?;
+            }
+            source.into_iter().try_for_each(|source| self.make_cluster(source, spare(id)))?;
+        }
+        let must_serve = match source {
+            Some(Source::Restore) => true,
+            Some(Source::Recover) => on.len() == 1,
+            // The servers cannot tell this from new addresses for all hosts.
+            None => *members == self.members && on.len() == members.0.len(),
+        };
+        let mut lab = self.lab_of(members, spare);
+        if !must_serve {
+            lab.may_refuse = on.iter().copied().map(spare).collect();
+        } else if source == Some(Source::Recover) && self.uses_reconfig && members.0.len() > 1 {
+            lab.founder = Some(spare(on[0]));
+        }
+        self.start_lab(lab).map(|()| true)
+    }
+
+    pub fn reuse(&mut self, id: u8) -> Result<bool> {
+        if !self.members.contains(id) || self.members.tolerance() == 0 {
+            return Ok(false);
+        }
+        self.remove_copies()?;
+        self.stop_minority(&[id])?;
+        self.site.empty(id)?;
+        self.site.install(id, Release::Current);
+        let members = Members::of_voters((1..=HOSTS).filter(|&other| other != id).take(2).chain([id]));
+        let lab = self.lab_of(&members, |member| if member == id { id } else { spare(member) });
+        self.start_lab(lab).map(|()| true)
+    }
+
+    /// Returns the production host whose member has moved away, or that the lab has.
+    pub fn vacated_host(&self) -> Option<u8> {
+        self.moved.or_else(|| self.lab.as_ref()?.hosts.iter().copied().find(|&host| host <= HOSTS))
+    }
+
+    pub fn remove_copies(&mut self) -> Result<()> {
+        let vacated = self.vacated_host();
+        let spares = self.site.spares.iter().filter(|host| host.is_enabled).map(|host| host.server.id);
+        let copies: Vec<_> = spares.chain(vacated).collect();
+        if copies.is_empty() {
+            return Ok(());
+        }
+        self.site.await_end_of_faults()?;
+        if vacated.is_none() {
+            self.settle()?;
+        }
+        self.check_isolation(&copies)?;
+        self.site.stop(&copies)?;
+        copies.iter().try_for_each(|&id| self.site.empty(id))?;
+        self.lab = None;
+        self.cloned.clear();
+        self.site.ledger.lock().lab_hosts.clear();
+        self.site.ledger.lock().resting.clear();
+        let Some(id) = vacated else { return Ok(()) };
+        self.site.host_mut(id).is_damaged = true;
+        self.deploy(id, &self.members.clone())?;
+        match self.moved.take().and_then(|_| self.members.ids().into_iter().find(|&other| other != id)) {
+            Some(other) => self.require_members(other, &self.places(&self.members)),
+            None => Ok(()),
+        }
+    }
+
+    pub fn start_copies(&mut self, ids: &[u8]) -> Result<()> {
+        self.site.start(ids)?;
+        self.site.await_start(ids)?;
+        self.site.sleep(CONTACT)
+    }
+
+    fn copy_to_spare(&mut self, id: u8) -> Result<()> {
+        let data = self.site.host(spare(id)).server.data();
+        self.site.host_mut(id).copy_disk(&data)
+    }
+
+    fn lab_of(&self, members: &Members, host_of: impl Fn(u8) -> u8) -> Lab {
+        let place = |(&id, &votes): (&u8, &bool)| {
+            let host = self.site.host(host_of(id));
+            (id, host.place(votes, host.ports.quorum))
+        };
+        let places = members.0.iter().map(place).collect();
+        Lab {
+            hosts: members.ids().into_iter().map(host_of).collect(),
+            places,
+            may_refuse: Vec::new(),
+            founder: None,
+        }
+    }
+
+    fn start_lab(&mut self, lab: Lab) -> Result<()> {
+        for &id in &lab.hosts {
+            self.site.host(id).server.configure(&self.ensemble_file(&lab.places))?;
+            self.site.host_mut(id).is_damaged = !lab.may_refuse.is_empty();
+        }
+        self.site.links.iter().for_each(|links| _ = links.take_dials());
+        self.site.ledger.lock().labs += 1;
+        self.site.ledger.lock().lab_hosts.clone_from(&lab.hosts);
+        self.start_copies(&lab.hosts)?;
+        self.lab = Some(lab);
+        Ok(())
+    }
+}

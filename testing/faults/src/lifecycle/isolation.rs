@@ -1,0 +1,142 @@
+//! Checks that production and its copies leave each other alone, and that a server that refuses says why. The clients check
+//! meanwhile that no write crosses over.
+
+use std::fs;
+use std::time::Instant;
+
+use super::check::Check;
+use super::clients::ROOT;
+use super::command::COMMAND_INTERVAL;
+use super::copies::{CONTACT, Lab};
+use super::members::spare;
+use super::operator::Operator;
+use super::settle::names_conflict;
+use super::site::{QUERY_INTERVAL, Site, TIMEOUT};
+use crate::server::{POLL_INTERVAL, file};
+use crate::workload::round::block_on;
+use crate::{Result, trees};
+
+/// A busy machine causes elections too, so only one in each of this many observations is a disturbance.
+const OBSERVATIONS: u32 = 5;
+/// Words with which a copy explains that it does not serve, apart from those of a conflict.
+const REFUSALS: [&str; 2] = ["name other hosts", "is not at the address"];
+
+impl Operator {
+    /// Requires that no fault is active. The lab's clients rest afterwards.
+    pub fn check_isolation(&mut self, copies: &[u8]) -> Result<()> {
+        let mut production = self.members.ids();
+        production.retain(|id| !copies.contains(id));
+        production.extend(self.moved.map(spare));
+        let copies: Vec<_> = copies.iter().copied().filter(|id| !production.contains(id)).collect();
+        self.keep_leader(&production, |operator| {
+            operator.site.stop(&copies)?;
+            operator.start_copies(&copies)
+        })?;
+        self.cloned.clone().into_iter().try_for_each(|id| self.check_clone_is_named(spare(id)))?;
+        let Some(lab) = self.lab.clone() else { return Ok(()) };
+        if lab.may_refuse.is_empty() {
+            lab.founder.into_iter().try_for_each(|id| self.require_members(id, &lab.places))?;
+            self.require_service(&lab.hosts, Check::Procedure)?;
+            self.keep_leader(&lab.hosts, |operator| operator.site.sleep(CONTACT))?;
+            self.check_lab_writes(&lab)?;
+        }
+        self.check_addresses(&lab)?;
+        lab.may_refuse.iter().try_for_each(|&id| self.await_verdict(id))
+    }
+
+    /// Waits until a server with replaced data has joined or refused.
+    pub fn await_verdict(&mut self, id: u8) -> Result<()> {
+        let now = self.site.timeline.now();
+        let has_verdict = |site: &Site| {
+            let has_written = site.ledger.lock().has_write_since(now, Some(id));
+            let answer = site.host(id).ask("srvr");
+            let has_refused = names_conflict(&answer) || REFUSALS.iter().any(|words| answer.contains(words));
+            has_written || has_refused || site.host(id).has_refused_data
+        };
+        if self.site.wait(TIMEOUT, QUERY_INTERVAL, has_verdict)? {
+            return Ok(());
+        }
+        let answer = self.site.host(id).ask("srvr");
+        Err(Check::Refusal
+            .broken(format!("host {id} acknowledges no write, and answers srvr with: {answer}")))
+    }
+
+    pub fn require_service(&mut self, ids: &[u8], check: Check) -> Result<()> {
+        if self.site.await_writes(ids, TIMEOUT)? {
+            return Ok(());
+        }
+        let answers: Vec<_> =
+            ids.iter().map(|&id| format!("host {id}: {}", self.site.host(id).ask("srvr").trim())).collect();
+        Err(check.broken(format!("not all of hosts {ids:?} acknowledge writes\n{}", answers.join("\n"))))
+    }
+
+    /// Requires all these servers to serve before and after an action, under the same leader.
+    fn keep_leader(&mut self, ids: &[u8], action: impl Fn(&mut Operator) -> Result<()>) -> Result<()> {
+        for _ in 0..OBSERVATIONS {
+            let before = self.await_leadership(ids)?;
+            action(self)?;
+            let after = self.await_leadership(ids)?;
+            if before.is_some() && before == after {
+                return Ok(());
+            }
+            self.site.timeline.record(format!("leader and epoch were {before:?}, and are {after:?}"));
+        }
+        Err(Check::Isolation.broken(format!("hosts {ids:?} keep losing their leader")))
+    }
+
+    fn await_leadership(&mut self, ids: &[u8]) -> Result<Option<(u8, u64)>> {
+        self.require_service(ids, Check::Isolation)?;
+        Ok(ids.iter().find_map(|&id| Some((id, self.site.host(id).leadership()?))))
+    }
+
+    /// A clone says why it has no vote, and production's `status` names it.
+    fn check_clone_is_named(&mut self, clone: u8) -> Result<()> {
+        self.await_verdict(clone)?;
+        let (ip, deadline) =
+            (self.site.host(clone).server.address.ip().to_string(), Instant::now() + TIMEOUT);
+        loop {
+            let status = self.site.status(&self.members)?.stdout;
+            if status.contains(&ip) || self.site.host(clone).has_refused_data {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(Check::Refusal
+                    .broken(format!("`ostler status` does not name the clone at {ip}\n{status}")));
+            }
+            self.site.sleep(COMMAND_INTERVAL)?;
+        }
+    }
+
+    fn check_lab_writes(&mut self, lab: &Lab) -> Result<()> {
+        self.site.ledger.lock().resting.clone_from(&lab.hosts);
+        let is_idle = |site: &Site| !site.ledger.lock().busy.iter().any(|id| lab.hosts.contains(id));
+        self.site.wait(TIMEOUT, POLL_INTERVAL, is_idle)?;
+        let addresses: Vec<_> = lab.hosts.iter().map(|&id| self.site.host(id).server.address).collect();
+        let tree = block_on(trees::compare(&addresses, ROOT))?;
+        self.site.ledger.lock().check_lab(&tree)
+    }
+
+    /// The lab must neither have dialed another host, nor have its address in a configuration file.
+    fn check_addresses(&self, lab: &Lab) -> Result<()> {
+        let mut dials = self.site.links.iter().flat_map(|links| links.take_dials());
+        if let Some((from, to)) = dials.find(|(from, to)| lab.hosts.contains(from) && !lab.hosts.contains(to))
+        {
+            return Err(Check::Isolation
+                .broken(format!("host {from} has dialed host {to}, which its file does not name")));
+        }
+        for &id in &lab.hosts {
+            let config = self.site.host(id).server.config();
+            let mut text = file(&config, fs::read_to_string(&config))?;
+            if let Some(dynamic) = text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")) {
+                text = file(&config, fs::read_to_string(dynamic))?;
+            }
+            let mut others = self.site.all_hosts().filter(|host| !lab.hosts.contains(&host.server.id));
+            if others.any(|host| text.contains(&format!("={}:", host.server.address.ip()))) {
+                return Err(
+                    Check::Isolation.broken(format!("the file of host {id} was rewritten to:\n{text}"))
+                );
+            }
+        }
+        Ok(())
+    }
+}

@@ -583,7 +583,8 @@ impl Expiry {
         };
         let clock_error =
             self.clocks.get(&server).map_or(Millis::ZERO, |clock| clock.error_of(last_heard, lease));
-        let silent_until = last_heard + timeout + stalled + clock_error;
+        // A report that has waited through a stall looks like a jump of the same length.
+        let silent_until = last_heard + timeout + stalled.max(clock_error);
         let is_reporting = now.since(reports.last) <= INTERRUPTED_MS;
         let to_reconnect = if !is_reporting || reports.was_interrupted(last_heard) {
             third

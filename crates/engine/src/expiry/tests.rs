@@ -224,6 +224,17 @@ fn end_of_a_living_session(clock: impl Fn(u64) -> u64, until: u64) -> Option<Mon
 }
 
 #[test]
+fn a_report_that_has_waited_through_a_stall_does_not_double_it() {
+    let mut expiry = expiry(OTHER);
+    for (clock, now) in [(10_000, MonoTime(10_000)), (10_100, MonoTime(40_000))] {
+        expiry.observe(now);
+        let sent = expiry.sent_at(OTHER, MonoTime(clock), now);
+        expiry.reported(OTHER, sent, now);
+    }
+    assert_eq!(run(&mut expiry, MonoTime(40_000), MonoTime(90_000), None), Some(MonoTime(41_350)));
+}
+
+#[test]
 fn no_clock_ends_a_living_session() {
     let stops = |length: u64| move |now: u64| if now < 20_000 { now } else { now - length };
     for length in [500, 1_900, 5_000, 3_600_000] {

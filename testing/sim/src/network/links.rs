@@ -207,6 +207,7 @@ impl World {
                 self.note(format_args!("s{} has too much for s{}: the link breaks", from + 1, to + 1));
                 self.lose_link(from, to);
             } else {
+                self.note(format_args!("s{} drops a frame for s{}: the queue is full", from + 1, to + 1));
                 self.send_to_core(from, CoreMessage::Unreachable { node });
             }
         }

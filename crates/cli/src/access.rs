@@ -5,6 +5,7 @@ mod client_configuration;
 pub(crate) mod endpoint;
 mod listeners;
 pub(crate) mod local;
+mod login;
 mod ports;
 mod relay;
 mod server_list;
@@ -28,6 +29,7 @@ use ostler_client::tls::{Tls, TlsError, TlsSettings};
 use ostler_client::{AttemptError, Options, ServerAddress, Stream, Tcp, Transport};
 use ostler_tls::rustls::ClientConfig;
 use ostler_types::ErrorCode;
+use ostler_values::jvm_flags::JvmFlags;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
@@ -53,19 +55,49 @@ pub struct AccessArgs {
         value_name = "FILE",
         env = "OSTLER_CLIENT_CONFIGURATION",
         value_parser = OsStringValueParser::new().try_map(|name| match name.is_empty() {
-            true => Ok(Access::default()),
-            false => Access::read(Path::new(&name)),
+            true => Ok(ClientFile::Unread(PathBuf::new())),
+            false => Access::read(Some(Path::new(&name)), &jvm_flags(&[])).map(|access| ClientFile::Read(Box::new(access))),
         }),
         global = true
     )]
-    client_configuration: Option<Access>,
+    client_configuration: Option<ClientFile>,
+}
+
+#[derive(Clone, Debug)]
+enum ClientFile {
+    Read(Box<Access>),
+    /// The empty path stands for no file.
+    Unread(PathBuf),
 }
 
 impl AccessArgs {
     /// Returns the configured connection settings, or the default.
     pub fn get(&self) -> Access {
-        self.client_configuration.clone().unwrap_or_default()
+        match &self.client_configuration {
+            Some(ClientFile::Read(access)) => Access::clone(access),
+            Some(ClientFile::Unread(_)) | None => Access::default(),
+        }
     }
+
+    /// Leaves the file to [`read_with`](Self::read_with), because it may be incomplete without the command's `-D` options.
+    pub(crate) fn deferred(option: clap::Arg) -> clap::Arg {
+        option.value_parser(OsStringValueParser::new().map(|name| ClientFile::Unread(name.into())))
+    }
+
+    pub(crate) fn read_with(&mut self, flags: &JvmFlags) -> Result<(), AccessError> {
+        let path = match &self.client_configuration {
+            Some(ClientFile::Read(_)) => return Ok(()),
+            Some(ClientFile::Unread(path)) if !path.as_os_str().is_empty() => Some(path.as_path()),
+            Some(ClientFile::Unread(_)) | None => None,
+        };
+        self.client_configuration = Some(ClientFile::Read(Box::new(Access::read(path, flags)?)));
+        Ok(())
+    }
+}
+
+/// Returns the options from ZooKeeper's scripts, followed by the `-D` options `defined`.
+pub(crate) fn jvm_flags(defined: &[String]) -> JvmFlags {
+    JvmFlags::from_variable("OSTLER_CLIENT_JVMFLAGS", defined)
 }
 
 /// Error from loading a client configuration file.
@@ -79,16 +111,9 @@ pub enum AccessError {
         /// The system's error.
         source: io::Error,
     },
-    /// The file has an invalid line.
-    #[error("{}, line {line}: {text}", path.display())]
-    Content {
-        /// The configuration file.
-        path: PathBuf,
-        /// Line number, starting at 1.
-        line: usize,
-        /// Description of the problem.
-        text: String,
-    },
+    /// Invalid settings, each with its place.
+    #[error("{}", .0.join("\n"))]
+    Content(Vec<String>),
     /// A key store or trust store referenced by the file is unusable.
     #[error("{}: {source}", path.display())]
     Tls {
@@ -145,20 +170,24 @@ impl fmt::Debug for Access {
 }
 
 impl Access {
-    pub(crate) fn read(path: &Path) -> Result<Access, AccessError> {
-        let wanted = client_configuration::read(path)?;
+    pub(crate) fn read(path: Option<&Path>, flags: &JvmFlags) -> Result<Access, AccessError> {
+        let wanted = client_configuration::read(path, flags)?;
+        for warning in &wanted.warnings {
+            eprintln!("warning: {warning}");
+        }
+        let path = path.unwrap_or(Path::new(ostler_values::jvm_flags::SOURCE));
         let tls = wanted.tls.as_ref().map(Tls::new).transpose();
         let tls = tls.map_err(|source| AccessError::Tls { path: path.to_owned(), source })?;
         let transport: Arc<dyn Transport> = match &tls {
             Some(tls) => Arc::new(tls.clone()),
             None => Arc::new(Tcp),
         };
-        let login = wanted.login().map_err(|source| AccessError::Login { path: path.to_owned(), source })?;
+        let login = wanted
+            .login
+            .over(&transport)
+            .map_err(|source| AccessError::Login { path: path.to_owned(), source })?;
         let (tls_settings, defaults, logs_in) = (wanted.tls.map(Arc::new), wanted.defaults, login.is_some());
-        let transport = match login {
-            Some(login) => Arc::new(login.over(transport)),
-            None => transport,
-        };
+        let transport = login.unwrap_or(transport);
         Ok(Access { transport, tls, tls_settings, logs_in, defaults, ..Access::default() })
     }
 

@@ -20,6 +20,8 @@
 //! assert!(wrong.to_string().contains("zoo.cfg:2: clientport: unknown setting; did you mean clientPort?"));
 //! ```
 
+mod edited_file;
+pub mod generated_copy;
 mod java;
 mod membership_files;
 mod model;
@@ -44,6 +46,7 @@ pub use model::{
 pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;
 pub use ostler_types::member::is_everywhere;
+pub use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
 pub use problem::{ConfigError, Note, Problem};
 pub use reader::ReadFile;
 pub use summary::settings as shown;
@@ -55,9 +58,9 @@ use std::path::{Path, PathBuf};
 
 use ostler_tls::{Password, exposed};
 use ostler_values::file::read as read_bytes;
-use ostler_values::properties;
+use ostler_values::{properties, secrets};
 
-use reader::{Origin, RawSetting, Reader, dynamic_file};
+use reader::{Origin, RawSetting, Reader, dynamic_file, jvm_properties};
 use resolve::ResolveContext;
 
 impl Loaded {
@@ -84,6 +87,8 @@ pub struct Overrides {
     pub server_id: Option<ServerId>,
     /// `takeOverZooKeeper=true`.
     pub take_over_zookeeper: bool,
+    /// `-D` options. Unlike the others, they yield to the file.
+    pub jvm_flags: JvmFlags,
 }
 
 /// Returns the settings of a server started without a file: local clients only, data in `./ostler-data`, hourly purges,
@@ -109,20 +114,24 @@ pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> 
 
 /// Reads a configuration file as [`parse`] does.
 pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigError> {
-    let source = path.display().to_string();
-    let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
-    let load = |bytes: &[u8]| parse_with(&source, Some(path), bytes, overrides, &read_bytes);
-    let mut loaded = load(&bytes)?;
-    loaded.notes.extend(zookeeper_settings::notes(&source, &bytes, &loaded.config, &load));
-    let warning = if has_passwords(&loaded.config) { exposed(path, "credentials") } else { None };
+    let (source, bytes) = name_and_text(path)?;
+    let load =
+        |bytes: &[u8], overrides: &Overrides| parse_with(&source, Some(path), bytes, overrides, &read_bytes);
+    let mut loaded = load(&bytes, overrides)?;
+    loaded.notes.extend(zookeeper_settings::notes(&source, (&bytes, overrides), &loaded.config, &load));
+    generated_copy::use_members(&mut loaded, &bytes, |bytes| load(bytes, overrides))?;
+    // The passwords may all come from properties.
+    let names_secrets =
+        properties::parse(&bytes).iter().flatten().any(|entry| secrets::is_secret(&entry.key));
+    let warning =
+        if names_secrets && has_passwords(&loaded.config) { exposed(path, "credentials") } else { None };
     loaded.notes.extend(warning.map(|warning| Note::new(&source, None, warning)));
     Ok(loaded)
 }
 
 /// Reads only `dataDir` and ZooKeeper's log directory, from a file whose other settings may be invalid.
 pub fn read_directories(path: &Path) -> Result<(PathBuf, PathBuf), ConfigError> {
-    let source = path.display().to_string();
-    let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
+    let (source, bytes) = name_and_text(path)?;
     let entries: Vec<_> = properties::parse(&bytes).into_iter().flatten().collect();
     let directory = |key: &str| {
         let value = entries.iter().rfind(|entry| entry.key == key)?.value.trim();
@@ -132,6 +141,22 @@ pub fn read_directories(path: &Path) -> Result<(PathBuf, PathBuf), ConfigError> 
         directory("dataDir").ok_or_else(|| one_problem(&source, "dataDir is not set".to_owned()))?;
     let log_dir = directory("ostler.takeOverLogDir").or_else(|| directory("dataLogDir"));
     Ok((data_dir.clone(), log_dir.unwrap_or(data_dir)))
+}
+
+/// Reads only `dataDir` and the client addresses, in the form of [`Loaded::to_json`]. The other settings may be invalid, or need
+/// properties that only the running server has.
+pub fn read_addresses(path: &Path, overrides: &Overrides) -> Result<serde_json::Value, ConfigError> {
+    let (source, bytes) = name_and_text(path)?;
+    let (given, problems) = lines(&source, &bytes);
+    let mut reader = gather(&source, given, problems, overrides, &read_bytes)?;
+    let context = ResolveContext { read: &read_bytes, config_file: None, server_id: overrides.server_id };
+    Ok(serde_json::json!({ "settings": resolve::addresses(&mut reader, &context) }))
+}
+
+fn name_and_text(path: &Path) -> Result<(String, Vec<u8>), ConfigError> {
+    let source = path.display().to_string();
+    let bytes = read_bytes(path).map_err(|error| ConfigError::Unreadable { from: source.clone(), error })?;
+    Ok((source, bytes))
 }
 
 /// Whether the configuration contains inline passwords or password hashes.
@@ -161,6 +186,11 @@ pub fn parse_with(
     if let Some(text) = other_formats::recognize(bytes) {
         return Err(one_problem(source, text.to_owned()));
     }
+    let (given, problems) = lines(source, bytes);
+    load(source, file, given, problems, overrides, read)
+}
+
+fn lines(source: &str, bytes: &[u8]) -> (Vec<RawSetting>, Vec<Problem>) {
     let mut given = Vec::new();
     let mut problems = Vec::new();
     for entry in reader::entries(bytes) {
@@ -169,7 +199,7 @@ pub fn parse_with(
             Err((line, message)) => problems.push(Problem::new(source, Some(line), message.to_owned())),
         }
     }
-    load(source, file, given, problems, overrides, read)
+    (given, problems)
 }
 
 /// Parses ZooKeeper's arguments `port dataDir [tickTime] [maxClientCnxns]`. As in ZooKeeper, this form has no limit on
@@ -193,11 +223,25 @@ pub fn from_arguments<S: AsRef<str>>(arguments: &[S], overrides: &Overrides) -> 
 fn load(
     source: &str,
     config_file: Option<&Path>,
-    mut given: Vec<RawSetting>,
+    given: Vec<RawSetting>,
     problems: Vec<Problem>,
     overrides: &Overrides,
     read: ReadFile<'_>,
 ) -> Result<Loaded, ConfigError> {
+    let mut reader = gather(source, given, problems, overrides, read)?;
+    let context = ResolveContext { read, config_file, server_id: overrides.server_id };
+    let config = resolve::resolve(&mut reader, &context);
+    reader.finish(config)
+}
+
+/// Adds the options and the dynamic file to the `given` settings.
+fn gather<'a>(
+    source: &'a str,
+    mut given: Vec<RawSetting>,
+    problems: Vec<Problem>,
+    overrides: &Overrides,
+    read: ReadFile<'_>,
+) -> Result<Reader<'a>, ConfigError> {
     for (name, dir) in [
         ("dataDir", &overrides.data_dir),
         ("dataLogDir", &overrides.data_log_dir),
@@ -220,10 +264,9 @@ fn load(
         given.push(RawSetting::new(Origin::CommandLine, "takeOverZooKeeper", "true"));
     }
     let mut reader = Reader::new(source, given, problems);
+    jvm_properties::read(&mut reader, &overrides.jvm_flags);
     dynamic_file::read(&mut reader, read);
-    let context = ResolveContext { read, config_file, server_id: overrides.server_id };
-    let config = resolve::resolve(&mut reader, &context);
-    reader.finish(config)
+    Ok(reader)
 }
 
 fn one_problem(source: &str, text: String) -> ConfigError {

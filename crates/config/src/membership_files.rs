@@ -4,36 +4,45 @@
 //! first change the main file is saved as `<file>.bak`. A proposed but uncommitted change is in `<file>.dynamic.next`.
 //! Each file is replaced atomically, so a crash between any two steps leaves a valid configuration.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use ostler_types::member::ServerSpec;
 use ostler_types::{ServerId, Zxid};
 use ostler_values::properties;
 
+use crate::edited_file::{self, Replaced, file_error, remove_beside, save_edit, sync_parent, write_beside};
 use crate::{ServerConfig, table};
 
+/// Number of attempts to replace a file that keeps changing. Each takes an fsync.
+const ATTEMPTS: usize = 100;
+/// Number of replaced files that stay open for late edits.
+const MAX_REPLACED: usize = 4;
+
 /// The configuration files of one server.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct MembershipFiles {
     config_file: PathBuf,
     server_id: ServerId,
-}
-
-/// One step of an update. Run in order, each step leaves a valid configuration.
-#[derive(Debug, PartialEq, Eq)]
-enum Step {
-    Write { path: PathBuf, bytes: Vec<u8> },
-    Remove(PathBuf),
+    /// The entries that the server has started with or has written. Any other is an operator's edit.
+    known: BTreeSet<(String, String)>,
+    replaced: Vec<Replaced>,
 }
 
 impl MembershipFiles {
     /// Returns `None` if there is nothing to write: `reconfigEnabled=false`, no server lines, or no configuration file.
     pub fn of(config: &ServerConfig) -> Option<MembershipFiles> {
         let ensemble = config.ensemble.as_ref().filter(|_| config.reconfig_enabled)?;
-        Some(MembershipFiles { config_file: ensemble.config_file.clone()?, server_id: ensemble.server_id })
+        let config_file = ensemble.config_file.clone()?;
+        // A pipe cannot be read twice.
+        let text = if config_file.is_file() { read(&config_file).unwrap_or_default() } else { Vec::new() };
+        Some(MembershipFiles {
+            config_file,
+            server_id: ensemble.server_id,
+            known: entries(&text),
+            replaced: Vec::new(),
+        })
     }
 
     /// Writes the proposed `members` to `<file>.dynamic.next`.
@@ -48,10 +57,7 @@ impl MembershipFiles {
         let file = self.real_file()?;
         let mut lines = lines(members.into_iter());
         lines.push_str(&format!("version={:x}\n", version.0));
-        perform(
-            &file,
-            &[Step::Write { path: with_suffix(&file, ".dynamic.next"), bytes: lines.into_bytes() }],
-        )
+        write_beside(&file, ".dynamic.next", lines.as_bytes()).map(drop)
     }
 
     /// Writes `members` as the committed membership of `version`, and removes the proposal.
@@ -59,14 +65,53 @@ impl MembershipFiles {
     /// # Errors
     /// Returns the I/O error with the file name. Earlier steps remain in effect, and the call is safe to retry.
     pub fn commit<'a>(
-        &self,
+        &mut self,
         members: impl IntoIterator<Item = (ServerId, &'a ServerSpec)>,
         version: Zxid,
     ) -> io::Result<()> {
         let file = self.real_file()?;
-        let old = ostler_values::file::read(&file).map_err(|error| file_error("read", &file, error))?;
         let members: Vec<_> = members.into_iter().collect();
-        perform(&file, &commit_steps(&file, &old, self.server_id, &members, version)?)
+        let client_is_in_line =
+            members.iter().any(|(id, spec)| *id == self.server_id && spec.client.is_some());
+        let dynamic =
+            write_beside(&file, &format!(".dynamic.{:x}", version.0), lines(members.into_iter()).as_bytes())?;
+        for _ in 0..ATTEMPTS {
+            let old = read(&file)?;
+            let new = referring_to(&dynamic, &old, client_is_in_line)?;
+            let (before, after) = (entries(&old), entries(&new));
+            if before.is_empty() {
+                // An editor has truncated it, and has yet to write it.
+                std::thread::sleep(std::time::Duration::from_millis(10));
+                continue;
+            }
+            if !before.iter().any(|(key, _)| name_of(key) == "dynamicConfigFile") {
+                write_beside(&file, ".bak", &old)?;
+            }
+            if let Some((key, _)) = before.difference(&after).find(|entry| !self.known.contains(entry)) {
+                save_edit(
+                    &file,
+                    &old,
+                    &format!("with reconfigEnabled=true, change {key} with `ostler reconfig`"),
+                )?;
+            }
+            let Some(replaced) = edited_file::replace(&file, &old, &new)? else { continue };
+            self.replaced.push(replaced);
+            self.known.extend(after.difference(&before).cloned());
+            self.merge_late_edits()?;
+            sync_parent(&file)?;
+            return remove_beside(&file, ".dynamic.next");
+        }
+        Err(file_error("write", &file, io::Error::other("it is empty or keeps changing")))
+    }
+
+    /// Takes over the edits of programs that opened the file before a [`commit`](Self::commit), and have written since.
+    ///
+    /// # Errors
+    /// Returns the I/O error with the file name.
+    pub fn merge_late_edits(&mut self) -> io::Result<()> {
+        let merged = self.replaced.iter_mut().try_for_each(Replaced::merge);
+        self.replaced.drain(..self.replaced.len().saturating_sub(MAX_REPLACED));
+        merged.map_err(|error| file_error("keep an edit of", &self.config_file, error))
     }
 
     /// Returns the absolute path with symbolic links resolved.
@@ -75,86 +120,34 @@ impl MembershipFiles {
     }
 }
 
-/// Returns the steps that commit `members`, given that `file` contains `old`.
-fn commit_steps(
-    file: &Path,
-    old: &[u8],
-    server_id: ServerId,
-    members: &[(ServerId, &ServerSpec)],
-    version: Zxid,
-) -> io::Result<Vec<Step>> {
-    let dynamic = with_suffix(file, &format!(".dynamic.{:x}", version.0));
+/// Returns the text of a main file with its members replaced by a reference to `dynamic`.
+pub(crate) fn referring_to(dynamic: &Path, old: &[u8], client_is_in_line: bool) -> io::Result<Vec<u8>> {
     let Some(dynamic_name) = dynamic.to_str() else {
-        return Err(file_error("name", &dynamic, io::Error::other("the name is not UTF-8")));
+        return Err(file_error("name", dynamic, io::Error::other("the name is not UTF-8")));
     };
-    let client_is_in_line = members.iter().any(|(id, spec)| *id == server_id && spec.client.is_some());
-    let name_of = |key: &str| table::find(key).map_or("", |setting| setting.name);
-    let is_split =
-        properties::parse(old).iter().flatten().any(|entry| name_of(&entry.key) == "dynamicConfigFile");
     let mut new = properties::without(old, |key| match name_of(key) {
         "server.*" | "group.*" | "weight.*" | "dynamicConfigFile" | "peerType" => true,
         "clientPort" | "clientPortAddress" => client_is_in_line,
         _ => false,
     });
     new.extend_from_slice(properties::line("dynamicConfigFile", dynamic_name).as_bytes());
-    let mut steps = Vec::new();
-    if !is_split {
-        steps.push(Step::Write { path: with_suffix(file, ".bak"), bytes: old.to_vec() });
-    }
-    steps.push(Step::Write { bytes: lines(members.iter().copied()).into_bytes(), path: dynamic });
-    steps.push(Step::Write { path: file.to_owned(), bytes: new });
-    steps.push(Step::Remove(with_suffix(file, ".dynamic.next")));
-    Ok(steps)
+    Ok(new)
+}
+
+pub(crate) fn entries(text: &[u8]) -> BTreeSet<(String, String)> {
+    properties::parse(text).into_iter().flatten().map(|entry| (entry.key, entry.value)).collect()
+}
+
+pub(crate) fn name_of(key: &str) -> &'static str {
+    table::find(key).map_or("", |setting| setting.name)
+}
+
+fn read(file: &Path) -> io::Result<Vec<u8>> {
+    ostler_values::file::read(file).map_err(|error| file_error("read", file, error))
 }
 
 fn lines<'a>(members: impl Iterator<Item = (ServerId, &'a ServerSpec)>) -> String {
     members.map(|(id, spec)| format!("server.{id}={spec}\n")).collect()
-}
-
-fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
-}
-
-/// Runs the steps. New files get the permissions of `model`, which may contain secrets.
-fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
-    let permissions = fs::metadata(model).map_err(|error| file_error("read", model, error))?.permissions();
-    for step in steps {
-        match step {
-            Step::Write { path, bytes } => {
-                let temporary = with_suffix(path, ".tmp");
-                let write = || {
-                    let mut options = OpenOptions::new();
-                    let mut file =
-                        options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-                    file.set_permissions(permissions.clone())?;
-                    file.write_all(bytes)?;
-                    file.sync_all()?;
-                    fs::rename(&temporary, path)
-                };
-                write().map_err(|error| {
-                    // The temporary file may not exist.
-                    let _ = fs::remove_file(&temporary);
-                    file_error("write", path, error)
-                })?;
-            }
-            Step::Remove(path) => match fs::remove_file(path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(file_error("remove", path, error));
-                }
-                _ => {}
-            },
-        }
-        // The next step requires this one to be durable.
-        let directory = model.parent().unwrap_or(Path::new("/"));
-        ostler_storage::sync_directory(directory).map_err(|error| file_error("sync", directory, error))?;
-    }
-    Ok(())
-}
-
-fn file_error(what: &str, path: &Path, error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("cannot {what} {}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -171,45 +164,51 @@ mod tests {
     const OLD: &str = "# ours\ndataDir=/d\nclientPort=2181\nclientPortListenBacklog=9\nreconfigEnabled=true\n\
                        server.1=a:1:2\nserver.2=b:1:2\nzookeeper.peerType=participant\nweight.1=1\nsnapCount=7";
 
-    fn steps(old: &str, version: i64) -> Vec<(String, String)> {
-        let (one, three) = (spec("a:1:2;2181"), spec("c:1:2:observer;h:3"));
-        let members = [(1.into(), &one), (3.into(), &three)];
-        let steps =
-            commit_steps(Path::new("/e/zoo.cfg"), old.as_bytes(), 1.into(), &members, Zxid(version)).unwrap();
-        let show = |step| match step {
-            Step::Write { path, bytes } => (path.display().to_string(), String::from_utf8(bytes).unwrap()),
-            Step::Remove(path) => (path.display().to_string(), "(removed)".to_owned()),
-        };
-        steps.into_iter().map(show).collect()
+    fn files_of(file: &Path) -> MembershipFiles {
+        MembershipFiles {
+            config_file: file.to_owned(),
+            server_id: 1.into(),
+            known: entries(OLD.as_bytes()),
+            replaced: Vec::new(),
+        }
     }
 
     #[test]
-    fn the_first_change_splits_the_file_and_keeps_it() {
-        let new = "# ours\ndataDir=/d\nclientPortListenBacklog=9\nreconfigEnabled=true\nsnapCount=7\n\
-                   dynamicConfigFile=/e/zoo.cfg.dynamic.100000002\n";
-        let servers = "server.1=a:1:2:participant;0.0.0.0:2181\nserver.3=c:1:2:observer;h:3\n";
-        let expected = [
-            ("/e/zoo.cfg.bak", OLD),
-            ("/e/zoo.cfg.dynamic.100000002", servers),
-            ("/e/zoo.cfg", new),
-            ("/e/zoo.cfg.dynamic.next", "(removed)"),
-        ];
-        let expected = expected.map(|(path, text)| (path.to_owned(), text.to_owned()));
-        assert_eq!(steps(OLD, 0x1_0000_0002), expected);
-        let again = steps(new, 0x1_0000_00ab);
-        let paths: Vec<_> = again.iter().map(|(path, _)| path.as_str()).collect();
-        assert_eq!(paths, ["/e/zoo.cfg.dynamic.1000000ab", "/e/zoo.cfg", "/e/zoo.cfg.dynamic.next"]);
-        assert_eq!(again[1].1, new.replace("100000002", "1000000ab"));
+    fn the_first_change_splits_the_file_and_an_undone_edit_is_saved() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().canonicalize().unwrap().join("zoo.cfg");
+        let text = |suffix| fs::read_to_string(edited_file::with_suffix(&file, suffix)).unwrap_or_default();
+        fs::write(&file, OLD).unwrap();
+        let (mut files, one, three) = (files_of(&file), spec("a:1:2;2181"), spec("c:1:2:observer;h:3"));
+        let mut commit =
+            |version| files.commit([(1.into(), &one), (3.into(), &three)], Zxid(version)).unwrap();
+        let kept = "# ours\ndataDir=/d\nclientPortListenBacklog=9\nreconfigEnabled=true\nsnapCount=7\n";
+        let reference = |version| format!("dynamicConfigFile={}.dynamic.{version}\n", file.display());
+        for version in [1, 2] {
+            commit(version);
+            assert_eq!(
+                ["", ".bak", ".edited"].map(text),
+                [&format!("{kept}{}", reference(version)), OLD, ""]
+            );
+        }
+        assert_eq!(
+            text(".dynamic.2"),
+            "server.1=a:1:2:participant;0.0.0.0:2181\nserver.3=c:1:2:observer;h:3\n"
+        );
+
+        let edited = text("") + "server.4=d:1:2\nmaxCnxns=9\n";
+        fs::write(&file, &edited).unwrap();
+        commit(3);
+        assert_eq!(["", ".edited"].map(text), [format!("{kept}maxCnxns=9\n{}", reference(3)), edited]);
     }
 
     #[test]
     fn the_client_port_stays_while_the_line_has_none() {
-        let one = spec("a:1:2");
-        let steps =
-            commit_steps(Path::new("/e/zoo.cfg"), OLD.as_bytes(), 1.into(), &[(1.into(), &one)], Zxid(1))
-                .unwrap();
-        let Step::Write { bytes, .. } = &steps[2] else { panic!("{steps:?}") };
-        assert!(std::str::from_utf8(bytes).unwrap().contains("\nclientPort=2181\n"));
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
+        fs::write(&file, OLD).unwrap();
+        files_of(&file).commit([(1.into(), &spec("a:1:2"))], Zxid(1)).unwrap();
+        assert!(fs::read_to_string(file).unwrap().contains("\nclientPort=2181\n"));
     }
 
     /// A restart reads the written members. Symbolic links and file permissions are preserved.
@@ -227,7 +226,7 @@ mod tests {
             let overrides = Overrides { server_id: Some(1.into()), ..Overrides::default() };
             read_file(&link, &overrides).unwrap_or_else(|error| panic!("{error}")).config
         };
-        let files = MembershipFiles::of(&read()).unwrap();
+        let mut files = MembershipFiles::of(&read()).unwrap();
         let (one, three) = (spec("a:1:2;2181"), spec("c:1:2:observer;4"));
         let members = || [(ServerId::from(1), &one), (3.into(), &three)];
         files.propose(members(), Zxid(0x1f)).unwrap();
@@ -271,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_failure_names_the_file() {
-        let files = MembershipFiles { config_file: "/nonexistent/zoo.cfg".into(), server_id: 1.into() };
+        let mut files = files_of(Path::new("/nonexistent/zoo.cfg"));
         let error = files.commit([], Zxid(1)).unwrap_err().to_string();
         assert!(error.starts_with("cannot find /nonexistent/zoo.cfg: "), "{error}");
     }

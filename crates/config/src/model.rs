@@ -186,6 +186,8 @@ pub struct DataConfig {
     pub data_log_dir: PathBuf,
     /// `datadir.autocreate`: whether missing directories are created; otherwise they are an error at start.
     pub create_missing: bool,
+    /// `db.autocreate`: whether a server without data may start an empty tree without the file `initialize`.
+    pub create_database: bool,
     /// `takeOverZooKeeper`: whether a server without data imports ZooKeeper's data from these directories.
     pub take_over_zookeeper: bool,
     /// `ostler.takeOverLogDir`: ZooKeeper's dataLogDir, if it is not `data_log_dir`.

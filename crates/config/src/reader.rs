@@ -1,7 +1,7 @@
 //! Looks up and classifies the given settings, and parses their values as ZooKeeper does.
 
-pub(crate) mod common_mistakes;
 pub(crate) mod dynamic_file;
+pub(crate) mod jvm_properties;
 mod message_groups;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use std::time::Duration;
 use ostler_types::member::ServerSpec;
 use ostler_values::properties::{self, Entry, MalformedEscape};
 use ostler_values::secrets::{self, is_secret};
-use ostler_values::{boolean, duration};
+use ostler_values::{boolean, common_mistakes, duration};
 
 use self::message_groups::MessageGroups;
 use crate::java;
@@ -31,6 +31,8 @@ const MAX_DURATION: Duration = Duration::from_hours(24 * i32::MAX as u64);
 /// The source of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
+    /// A `-D` option.
+    Property,
     /// Line of the file, from 1.
     Line(u32),
     /// Line of the file that `dynamicConfigFile` names, from 1.
@@ -43,7 +45,7 @@ impl Origin {
     pub fn line(self) -> Option<u32> {
         match self {
             Origin::Line(line) | Origin::Dynamic(line) => Some(line),
-            Origin::CommandLine | Origin::BuiltIn => None,
+            Origin::Property | Origin::CommandLine | Origin::BuiltIn => None,
         }
     }
 
@@ -147,11 +149,20 @@ impl<'a> Reader<'a> {
         };
         let name = if setting.prefix().is_some() { table::bare(&given.key) } else { setting.name };
         let name = name.to_owned();
+        // As in ZooKeeper, the file overrides a property.
+        if given.origin == Origin::Property
+            && self
+                .given
+                .get(&name)
+                .is_some_and(|other| !matches!(other.origin, Origin::Property | Origin::BuiltIn))
+        {
+            return;
+        }
         // Invalid admin server settings never prevent startup.
         let is_critical = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
-        let counts = given.origin.line().is_some() && is_critical;
+        let counts = (given.origin.line().is_some() || given.origin == Origin::Property) && is_critical;
         while let Some(mistake) = common_mistakes::find(&given.value).filter(|_| counts) {
-            let behind = common_mistakes::stray_data_hint(&name, &given.value);
+            let behind = stray_data_hint(&name, &given.value);
             let text = format!("{}: {}{behind}", assignment(&name, &given.value), mistake.text);
             let intended = mistake.intended.to_owned();
             self.problem_at(given.origin, text);
@@ -247,6 +258,11 @@ impl<'a> Reader<'a> {
     pub(crate) fn misplaced_members(&mut self, file: &str) {
         let mut misplaced = MessageGroups::default();
         for name in self.members() {
+            // `reconfig` cannot remove these.
+            if self.given[&name].origin == Origin::Property {
+                self.given.remove(&name);
+                continue;
+            }
             let text = format!("{file}, which dynamicConfigFile names");
             misplaced.add(self.given[&name].origin, name, text);
         }
@@ -484,6 +500,7 @@ impl<'a> Reader<'a> {
         match origin {
             Origin::Line(line) => (self.source, Some(line)),
             Origin::Dynamic(line) => (&self.dynamic, Some(line)),
+            Origin::Property => (ostler_values::jvm_flags::SOURCE, None),
             Origin::CommandLine => ("command line", None),
             Origin::BuiltIn => (self.source, None),
         }
@@ -512,6 +529,17 @@ pub(crate) fn entries(bytes: &[u8]) -> Vec<Result<Entry, (u32, &'static str)>> {
     );
     let entries = entries.into_iter().map(|entry| entry.map_err(|bad| (bad.line, MalformedEscape::MESSAGE)));
     entries.chain(joined.into_iter().map(|line| Err((line, secrets::JOINED)))).collect()
+}
+
+/// Returns a message suffix if earlier runs wrote data to the mistaken path of the setting `name`, so that the data
+/// does not appear lost.
+pub(crate) fn stray_data_hint(name: &str, value: &str) -> String {
+    let path = Path::new(value);
+    if !["dataDir", "dataLogDir"].contains(&name) || !path.join(ostler_storage::SUBDIRECTORY).is_dir() {
+        return String::new();
+    }
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    format!("; earlier runs have left data in {}: move it to the intended directory", path.display())
 }
 
 /// Masks the password hashes in a value such as that of `ostler.admins`.
@@ -549,6 +577,16 @@ pub(crate) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_in_a_directory_of_an_odd_name_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        let value = format!("{}/data # comment", root.path().display());
+        assert_eq!(stray_data_hint("dataDir", &value), "");
+        std::fs::create_dir_all(Path::new(&value).join("ostler")).unwrap();
+        assert!(stray_data_hint("dataDir", &value).contains(&format!("data in {value}: ")));
+        assert_eq!(stray_data_hint("clientPortAddress", &value), "");
+    }
 
     #[test]
     fn given_settings_are_shown_without_secrets() {

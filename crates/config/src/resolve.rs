@@ -18,11 +18,11 @@ use ostler_tls::ClientAuth;
 use ostler_tree::acl;
 use ostler_types::Perms;
 use ostler_types::member::{ClientAddress, is_everywhere};
-use ostler_values::size;
+use ostler_values::{common_mistakes, size};
 
 pub(crate) use self::ensemble::ResolveContext;
 use crate::model::*;
-use crate::reader::{Reader, common_mistakes, printable};
+use crate::reader::{Reader, printable, stray_data_hint};
 use crate::{LeaderWord, ListenAddress, Whitelist, Word};
 
 pub(crate) const INT: RangeInclusive<i64> = i32::MIN as i64..=i32::MAX as i64;
@@ -117,6 +117,20 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
         io_threads,
         quorum,
         peer_versions,
+    })
+}
+
+/// Returns those of `dataDir` and the client addresses that are valid, under their names.
+pub(crate) fn addresses(reader: &mut Reader, context: &ResolveContext<'_>) -> serde_json::Value {
+    let ensemble = ensemble::resolve(reader, context, true).ok().flatten();
+    let [client, secure] = [client_address(reader, Ok(ensemble.as_ref())), secure_address(reader)]
+        .map(|address| address.ok().flatten());
+    serde_json::json!({
+        "dataDir": directory(reader, "dataDir"),
+        "clientPort": client.as_ref().map(|address| address.port),
+        "clientPortAddress": client.and_then(|address| address.host),
+        "secureClientPort": secure.as_ref().map(|address| address.port),
+        "secureClientPortAddress": secure.and_then(|address| address.host),
     })
 }
 
@@ -284,6 +298,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
         .filter(|log| !data_dir.as_deref().is_some_and(|data| is_same(data, log)));
     let data_log_dir = data_log_dir.or_else(|| data_dir.clone());
     let create_missing = reader.system_switch("datadir.autocreate");
+    let create_database = reader.system_switch("db.autocreate");
     let take_over_zookeeper = reader.switch("takeOverZooKeeper");
     let take_over_log_dir = directory(reader, "ostler.takeOverLogDir");
     let move_port_offset = reader.number("ostler.move.portOffset", -65_534..=65_534) as i32;
@@ -310,6 +325,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
         data_dir: data_dir?,
         data_log_dir: data_log_dir?,
         create_missing,
+        create_database,
         take_over_zookeeper,
         take_over_log_dir,
         move_port_offset,
@@ -334,7 +350,7 @@ fn directory(reader: &mut Reader, name: &'static str) -> Option<PathBuf> {
     if path.contains('\0') {
         reader.invalid(name, &path, "a path without a NUL character");
     } else if let Some(mistake) = common_mistakes::path(&path) {
-        let behind = common_mistakes::stray_data_hint(name, &path);
+        let behind = stray_data_hint(name, &path);
         reader.problem(name, format!("{name}={}: {mistake}{behind}", printable(&path)));
     }
     Some(PathBuf::from(path))

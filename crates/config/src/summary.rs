@@ -185,6 +185,7 @@ fn data_settings(data: &DataConfig) -> Vec<(&'static str, Value)> {
         data_dir,
         data_log_dir,
         create_missing,
+        create_database,
         take_over_zookeeper,
         take_over_log_dir,
         move_port_offset,
@@ -201,6 +202,7 @@ fn data_settings(data: &DataConfig) -> Vec<(&'static str, Value)> {
         ("dataDir", json!(data_dir)),
         ("dataLogDir", json!(data_log_dir)),
         ("datadir.autocreate", json!(create_missing)),
+        ("db.autocreate", json!(create_database)),
         ("takeOverZooKeeper", json!(take_over_zookeeper)),
         ("ostler.takeOverLogDir", json!(take_over_log_dir.as_ref().unwrap_or(data_log_dir))),
         ("ostler.move.portOffset", json!(move_port_offset)),
@@ -300,7 +302,8 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
         "ssl.quorum.ciphersuites",
         "ostler.ssl.quorum.crlFile",
     ];
-    let QuorumSecurity { secret_file, logins, has_tls, is_unified, tls, names } = quorum;
+    let QuorumSecurity { secret_file, logins, has_tls, is_unified, tls, names, from_any_address } = quorum;
+    let ids: Vec<_> = from_any_address.iter().map(ToString::to_string).collect();
     let NameChecks { connecting, accepting, looks_up, fips_mode } = names;
     let check = |check: &NameCheck| match check {
         NameCheck::Required => json!(true),
@@ -310,6 +313,7 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
     let mut all = store_settings(tls.as_ref().unwrap_or(&TlsSettings::default()), NAMES);
     all.extend([
         ("quorum.secretFile", json!(secret_file)),
+        ("quorum.acceptFromAnyAddress", json!((!ids.is_empty()).then(|| ids.join(",")))),
         ("quorum.auth.enableSasl", json!(logins.is_some())),
         ("quorum.auth.learnerRequireSasl", json!(logins.is_some())),
         ("quorum.auth.serverRequireSasl", json!(logins.is_some())),

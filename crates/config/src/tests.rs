@@ -279,7 +279,6 @@ fn what_would_weaken_safety_is_refused_and_its_harmless_value_is_not() {
         "ssl.whatever=1",
         "enforce.auth.whatever=true",
         "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-        "db.autocreate=false",
         "emulate353TTLNodes=true",
     ] {
         assert!(complaint_about(line).contains(" is refused: "), "{line}");

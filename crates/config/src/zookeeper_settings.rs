@@ -6,18 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
+use ostler_values::jvm_flags::JAAS_FILE;
 use ostler_values::properties;
 
-use crate::reader::assignment;
-use crate::{Class, ConfigError, Loaded, Note, ServerConfig, table};
+use crate::reader::{assignment, jvm_properties};
+use crate::{Class, ConfigError, Loaded, Note, Overrides, ServerConfig, table};
 
 /// Major, minor and patch number of a ZooKeeper release.
 pub type Release = [u32; 3];
 /// Parses a variant of a configuration file.
-pub type Load<'a> = &'a dyn Fn(&[u8]) -> Result<Loaded, ConfigError>;
+pub type Load<'a> = &'a dyn Fn(&[u8], &Overrides) -> Result<Loaded, ConfigError>;
 
-/// The container image puts the JVM's properties before the file, and this line between them.
-const END_OF_PROPERTIES: &[u8] = b"# End of the JVM's properties.";
 const WHITELIST: &str = "4lw.commands.whitelist";
 /// The words that ZooKeeper 3.4 answers by default. Before 3.4.10 it also answers `wchc` and `wchp`.
 const WORDS_OF_3_4: &str = "conf,cons,crst,dump,envi,gtmk,isro,mntr,ruok,srst,srvr,stat,stmk,wchs";
@@ -55,8 +54,7 @@ const FILE_ONLY: &[&str] = &[
 const PLACES: &[&str] =
     &["dataDir", "dataLogDir", "dynamicConfigFile", "group.", "server.", "version", "weight."];
 /// Read only as JVM properties, without the prefix.
-const JVM_ONLY: &[&str] = &[JAAS_PROPERTY, "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
-const JAAS_PROPERTY: &str = "java.security.auth.login.config";
+const JVM_ONLY: &[&str] = &[JAAS_FILE, "jute.maxbuffer", "readonlymode.enabled", "znode.container."];
 /// The first release with each setting that changes what existing clients may do.
 const SINCE: &[(&str, Release)] = &[
     (WHITELIST, [3, 4, 10]),
@@ -132,11 +130,18 @@ impl ZooKeeperSettings {
 
     /// Compares with Ostler's configuration `own`, which `load` has made of `text`. A setting differs if ZooKeeper's
     /// value, put into `text`, changes the result.
-    pub fn differences(&self, text: &[u8], own: &ServerConfig, load: Load<'_>) -> Vec<Difference> {
+    pub fn differences(
+        &self,
+        (text, overrides): (&[u8], &Overrides),
+        own: &ServerConfig,
+        load: Load<'_>,
+    ) -> Vec<Difference> {
         let mut ours = BTreeMap::new();
         let mut theirs = self.by_name.clone();
         theirs.retain(|_, given| !is_in(PLACES, &given.key));
-        for (name, given) in lines(text).filter_map(|given| Some((name_of(&given.key)?, given))) {
+        for (name, given) in
+            properties_and_lines(text, overrides).filter_map(|given| Some((name_of(&given.key)?, given)))
+        {
             if is_in(PLACES, &given.key) || is_extension(&name) {
                 theirs.insert(name.clone(), given.clone());
             }
@@ -150,12 +155,14 @@ impl ZooKeeperSettings {
         names.retain(|name| has_effect(name) && value(&ours, name) != value(&theirs, name));
 
         let changed_by = |names: &BTreeSet<&str>| {
-            let mut text =
-                properties::without(text, |key| name_of(key).is_some_and(|name| names.contains(&*name)));
+            let is_changed = |key: &str| name_of(key).is_some_and(|name| names.contains(&*name));
+            let (mut text, mut overrides) = (properties::without(text, is_changed), overrides.clone());
+            overrides.jvm_flags.properties.retain(|(key, _)| !is_changed(key));
             for (name, given) in theirs.iter().filter(|(name, _)| names.contains(name.as_str())) {
                 text.extend_from_slice(properties::line(name, &given.value).as_bytes());
             }
-            let other = load(&text).map(|loaded| ServerConfig { given: own.given.clone(), ..loaded.config });
+            let other = load(&text, &overrides)
+                .map(|loaded| ServerConfig { given: own.given.clone(), ..loaded.config });
             Some(other).filter(|other| !other.as_ref().is_ok_and(|other| other == own))
         };
         let describe = |name: &str, other: &Result<ServerConfig, ConfigError>| {
@@ -221,7 +228,7 @@ impl ZooKeeperSettings {
             return format!("Remove it; ZooKeeper has this setting only since {major}.{minor}.{patch}");
         }
         match name {
-            "ostler.jaasFile" => format!("Remove it, or give ZooKeeper the JVM option -D{JAAS_PROPERTY}"),
+            "ostler.jaasFile" => format!("Remove it, or give ZooKeeper the JVM option -D{JAAS_FILE}"),
             _ if is_jvm_only(name) => format!("Remove it, or give ZooKeeper the JVM option -D{name}"),
             _ => format!("Remove it, or write {name} without a prefix in the configuration file"),
         }
@@ -253,8 +260,14 @@ impl Given {
 
 /// Returns warnings about the lines of a file that ZooKeeper would ignore. Harmless ones matter only in a takeover, and
 /// not if they have no other form in a file.
-pub(crate) fn notes(source: &str, text: &[u8], own: &ServerConfig, load: Load<'_>) -> Vec<Note> {
-    let mut differences = ZooKeeperSettings::of(lines(text), None).differences(text, own, load);
+pub(crate) fn notes(
+    source: &str,
+    (text, overrides): (&[u8], &Overrides),
+    own: &ServerConfig,
+    load: Load<'_>,
+) -> Vec<Note> {
+    let theirs = ZooKeeperSettings::of(properties_and_lines(text, overrides), None);
+    let mut differences = theirs.differences((text, overrides), own, load);
     differences.retain(|found| found.is_harmful || own.data.take_over_zookeeper && !is_jvm_only(&found.name));
     let proviso =
         if own.data.take_over_zookeeper { "" } else { ". No action is needed if it is meant for Ostler" };
@@ -263,15 +276,14 @@ pub(crate) fn notes(source: &str, text: &[u8], own: &ServerConfig, load: Load<'_
     differences.into_iter().map(note).collect()
 }
 
-/// The entries of a file. Those before [`END_OF_PROPERTIES`] count as properties.
 fn lines(text: &[u8]) -> impl Iterator<Item = Given> {
-    let properties =
-        text.split(|&byte| byte == b'\n').position(|line| line == END_OF_PROPERTIES).unwrap_or(0);
-    properties::parse(text).into_iter().flatten().map(move |entry| {
-        let source =
-            if entry.line as usize <= properties { Source::Property } else { Source::Line(entry.line) };
-        Given { key: entry.key, value: entry.value, source }
-    })
+    let entries = properties::parse(text).into_iter().flatten();
+    entries.map(|entry| Given { key: entry.key, value: entry.value, source: Source::Line(entry.line) })
+}
+
+fn properties_and_lines(text: &[u8], overrides: &Overrides) -> impl Iterator<Item = Given> {
+    let properties = jvm_properties::settings(&overrides.jvm_flags);
+    properties.map(|(key, value)| Given::new(key, value, Source::Property)).chain(lines(text))
 }
 
 fn is_harmful(own: &ServerConfig, theirs: &ServerConfig) -> bool {
@@ -301,7 +313,7 @@ fn name_of(key: &str) -> Option<String> {
 /// Whether only Ostler has this setting.
 fn is_extension(name: &str) -> bool {
     let is_own = |row: &table::Setting| row.name.starts_with("ostler.") || table::is_extension(row);
-    table::find(name).is_some_and(|row| is_own(row) && !row.aliases.contains(&JAAS_PROPERTY))
+    table::find(name).is_some_and(|row| is_own(row) && !row.aliases.contains(&JAAS_FILE))
 }
 
 fn is_jvm_only(name: &str) -> bool {

@@ -1,5 +1,6 @@
 //! The data directory of a server: recovery at startup, and the commands that work on the data of a stopped server.
 
+pub mod autocreate;
 mod before_load;
 pub mod completeness;
 pub mod deferred_snapshot;

@@ -60,7 +60,7 @@ pub fn directories(config: &DataConfig) -> (PathBuf, PathBuf) {
     (under(&config.data_dir), under(&config.data_log_dir))
 }
 
-/// Locks the data directories, creating missing ones if the configuration allows it.
+/// Locks the data directories, and creates missing ones.
 pub fn open(config: &DataConfig) -> Result<DataDir, RecoveryError> {
     may_open(config)?;
     Ok(data_paths(config).open()?)
@@ -76,9 +76,6 @@ fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
     for dir in [&config.data_dir, &config.data_log_dir] {
         if dir.join(IMPORT_WORK_DIR).exists() && !dir.join(SUBDIRECTORY).exists() {
             return Err(RecoveryError::Unfinished(dir.clone()));
-        }
-        if !config.create_missing && !dir.is_dir() {
-            return Err(RecoveryError::Missing(dir.clone()));
         }
     }
     Ok(())
@@ -299,21 +296,6 @@ mod tests {
 
     use super::*;
     use crate::testing::{store_on, write_snapshot};
-
-    #[test]
-    fn missing_directories_are_not_made_if_that_is_not_wanted() {
-        let root = tempfile::tempdir().unwrap();
-        let data_dir = root.path().join("not-mounted");
-        let overrides = Overrides { data_dir: Some(data_dir.clone()), ..Overrides::default() };
-        let mut config = standalone_default(&overrides).unwrap().config.data;
-        config.create_missing = false;
-        assert!(matches!(open(&config), Err(RecoveryError::Missing(dir)) if dir == data_dir));
-        assert!(!data_dir.exists());
-        for create_missing in [true, false] {
-            let opened = open(&DataConfig { create_missing, ..config.clone() }).unwrap();
-            assert_eq!(directories(&config), (opened.snapshot_dir().into(), opened.log_dir().into()));
-        }
-    }
 
     #[test]
     fn an_interrupted_import_into_either_directory_is_not_taken_for_an_empty_server() {

@@ -72,6 +72,15 @@ impl Default for AuthSettings {
 }
 
 impl AuthSettings {
+    /// The scheme of the name that a caller on the local socket has in the audit log. No ACL can contain it.
+    pub const LOCAL_SCHEME: &str = "unix";
+
+    /// Whether these identities satisfy `enforce.auth.schemes`.
+    pub fn admits(&self, auth: &[AuthId]) -> bool {
+        self.required.is_empty()
+            || auth.iter().any(|id| id.scheme == Self::LOCAL_SCHEME || self.required.contains(&id.scheme))
+    }
+
     /// Returns the identities that an authentication packet adds, or `None` if it is rejected.
     pub fn authenticate(&self, scheme: &str, auth: &[u8], peer: IpAddr) -> Option<Vec<AuthId>> {
         match scheme {

@@ -10,6 +10,8 @@
 //! * A majority of the voters is uninitialized, and an operator has created the file [`NEW_ENSEMBLE_FILE`] on one of them to declare
 //!   the ensemble new. The reachable voter with the lowest server id bootstraps the cluster, and the others join later.
 //! * A majority of the voters has ZooKeeper data. The voter with the newest data bootstraps the cluster from that data.
+//! * A majority of the voters is uninitialized, and some have a restored backup. The one with the newest starts with it, and adds the
+//!   others (decision 28).
 //!
 //! `docs/internals/decisions/0011-bootstrap-needs-all-voters.md` explains why a majority alone is not enough, and
 //! `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md` why it is enough with ZooKeeper data. No cluster
@@ -23,11 +25,12 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::server_lines::parse_line;
+use ostler_engine::identity::MembershipClaim;
 use ostler_storage::Identity;
-use ostler_tree::{Member, State};
+use ostler_tree::{Member, Membership, ServerLines, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
-use ostler_types::{NodeId, ServerId};
+use ostler_types::{NodeId, ServerId, Zxid};
 
 pub use self::discovery::Discovery;
 pub use self::prior_data::{PriorData, ZooKeeperPosition};
@@ -39,10 +42,18 @@ const VOTER_PREFIX: &str = "server.";
 const VOTER_WITH_DATA_PREFIX: &str = "voter.";
 /// Prefix of the server's own line in an announcement.
 const OWN_LINE_PREFIX: &str = "self=";
+/// Prefix of the item with the version of an initialized server's membership.
+const VERSION_PREFIX: &str = "version=";
+/// Item of a server that has a vote in that membership.
+const VOTES_ITEM: &str = "votes";
 /// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
 pub const NEW_ENSEMBLE_FILE: &str = "new-ensemble";
 /// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
 const NEW_ENSEMBLE_ITEM: &str = "new";
+/// ZooKeeper's marker file, with which one server may start an empty tree despite `db.autocreate=false`.
+pub const INITIALIZE_FILE: &str = "initialize";
+/// Announcement item of a server that lacks this permission.
+pub const EXPECTS_DATA_ITEM: &str = "expects-data";
 /// Prefix of the announcement item that names the voter which the sender expects to bootstrap the cluster, possibly
 /// itself.
 const NOMINEE_PREFIX: &str = "first=";
@@ -58,6 +69,8 @@ pub enum BootstrapOutcome {
     /// This server bootstraps a cluster with these members.
     Bootstrapped(Identity, BTreeMap<ServerId, Member>),
     Joined(Identity),
+    /// This server starts with its restored backup.
+    Restored,
 }
 
 /// The announcement of another server, with the sender's ids.
@@ -126,10 +139,17 @@ impl PeerStatus {
 /// Whether the leader may admit the uninitialized `server`, given its announcement.
 ///
 /// A take-over assigns a node to every voter. A voter without a node was added to a cluster that was bootstrapped from
-/// other data, so joining would discard any ZooKeeper data that the voter has.
+/// other data, so joining would discard any ZooKeeper data that the voter has. A restored backup is discarded only for a
+/// cluster that the server has never joined: any other is the one that the restore was meant to replace.
 pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
     let membership = state.membership();
     let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
+    if prior_data::restored_zxid(introduction).is_some() {
+        // A voter is a learner until it has caught up, and may restart before it has joined.
+        let has_joined =
+            |it: &Member| it.node.is_some_and(|node| !it.spec.votes() || membership.voters.contains(&node));
+        return !member.is_some_and(has_joined);
+    }
     !(prior_data::has_zookeeper_data(introduction)
         && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
 }
@@ -168,6 +188,31 @@ fn lines_text(voter: &str, servers: &BTreeMap<ServerId, ServerSpec>, own: &Serve
 /// Parses the sender's own line from an announcement.
 pub fn own_line(text: &str) -> Option<ServerSpec> {
     ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE_PREFIX))?)
+}
+
+/// Formats the items that the initialized `node` appends to its [lines](members_text).
+pub fn claim_text(membership: &Membership, node: Option<NodeId>) -> String {
+    let text = format!(",{VERSION_PREFIX}{:x}", membership.version.0);
+    if node.is_some_and(|node| membership.voters.contains(&node)) {
+        format!("{text},{VOTES_ITEM}")
+    } else {
+        text
+    }
+}
+
+/// Parses the items of [`claim_text`].
+pub fn membership_claim(text: &str) -> Option<MembershipClaim> {
+    let is_voter = text.split(',').any(|item| item == VOTES_ITEM);
+    Some(MembershipClaim { version: zxid_item(text, VERSION_PREFIX)?, is_voter })
+}
+
+fn zxid_item(text: &str, prefix: &str) -> Option<Zxid> {
+    i64::from_str_radix(text.split(',').find_map(|item| item.strip_prefix(prefix))?, 16).ok().map(Zxid)
+}
+
+/// Parses the voters of an announcement, and the line of its sender.
+pub fn announced_lines(sender: ServerId, text: &str) -> ServerLines {
+    parse_voters(text).into_iter().chain(own_line(text).map(|line| (sender, line))).collect()
 }
 
 fn parse_voters(text: &str) -> BTreeMap<ServerId, ServerSpec> {

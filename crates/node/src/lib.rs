@@ -18,6 +18,7 @@
 mod append_queue;
 mod archive_cursor;
 mod bootstrap;
+mod conflicts;
 mod core_schedule;
 mod drained;
 mod files;
@@ -36,8 +37,9 @@ mod startup;
 pub use append_queue::{AppendQueue, DurableRounds};
 pub use archive_cursor::ArchiveCursor;
 pub use bootstrap::{
-    BootstrapOutcome, Discovery, NEW_ENSEMBLE_FILE, PeerAnnouncement, PeerStatus, PriorData,
-    ZooKeeperPosition, announcement, may_be_prospective, may_join, members_text, own_line,
+    BootstrapOutcome, Discovery, EXPECTS_DATA_ITEM, INITIALIZE_FILE, NEW_ENSEMBLE_FILE, PeerAnnouncement,
+    PeerStatus, PriorData, ZooKeeperPosition, announced_lines, announcement, claim_text, may_be_prospective,
+    may_join, members_text, membership_claim, own_line,
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};

@@ -209,6 +209,14 @@ pub(crate) struct ServeOptions {
     /// Print the effective settings and notes as JSON, and exit.
     #[arg(long)]
     pub(crate) print_config: bool,
+    /// If the file is invalid, print its data directory and client addresses. For the probes of zkServer.sh.
+    #[arg(long, hide = true, requires = "print_config")]
+    pub(crate) or_addresses: bool,
+    /// A setting as a JVM property, such as -Djute.maxbuffer=4194304.
+    ///
+    /// The configuration file takes precedence. OSTLER_SERVER_JVMFLAGS can hold such options too.
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    pub(crate) properties: Vec<String>,
     #[command(flatten)]
     pub(crate) log: LogOptions,
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use ostler_cli::shell::ExportedZnode;
-use ostler_server::config::{self, ConfigError, Loaded, Overrides};
+use ostler_server::config::{self, ConfigError, JvmFlags, Loaded, Overrides};
 use ostler_server::{
     ExportOptions, ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging,
     service_manager,
@@ -35,6 +35,18 @@ impl From<Exit> for ExitCode {
 }
 
 pub(crate) fn run(arguments: Arguments) -> ExitCode {
+    match &arguments.command {
+        None => pass_to_kerberos(&overrides(&arguments.serve).jvm_flags),
+        Some(Command::Serve(serve)) => pass_to_kerberos(&overrides(&serve.options).jvm_flags),
+        Some(Command::Shell(shell)) => {
+            let flags = shell.jvm_flags();
+            pass_to_kerberos(&flags);
+            if let Some((variable, value)) = ostler_server::missing_client_environment(&flags) {
+                re_exec(variable, &value);
+            }
+        }
+        Some(_) => {}
+    }
     // `top` needs little memory, and must restore the terminal.
     if arguments
         .command
@@ -92,6 +104,11 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     let loaded = match load(settings, options) {
         Ok(loaded) => loaded,
         Err(error) => {
+            if let ([file], true) = (settings, options.or_addresses)
+                && let Ok(addresses) = config::read_addresses(Path::new(file), &overrides(options))
+            {
+                return print_bytes(format!("{addresses:#}\n").as_bytes());
+            }
             eprintln!("ostler: {error}");
             return Exit::Usage;
         }
@@ -149,6 +166,7 @@ fn run_server(loaded: Loaded) -> Exit {
         eprintln!("ostler: {error}");
         return Exit::DataUnusable;
     }
+    config::generated_copy::retire(&loaded.config);
     let ended = ostler_server::run(loaded);
     logging::finish();
     match ended {
@@ -178,6 +196,16 @@ fn re_exec(variable: &str, value: &str) {
     let _ = std::process::Command::new(program).arg0(name).args(words).env(variable, value).exec();
 }
 
+/// MIT Kerberos takes the name of its configuration only from the environment.
+fn pass_to_kerberos(flags: &JvmFlags) {
+    let variable = "KRB5_CONFIG";
+    if let Some(file) = flags.get(config::KRB5_CONF).filter(|file| !file.is_empty())
+        && std::env::var_os(variable).is_none_or(|value| value != file)
+    {
+        re_exec(variable, file);
+    }
+}
+
 fn overrides(options: &ServeOptions) -> Overrides {
     Overrides {
         data_dir: options.data_dir.clone(),
@@ -186,6 +214,7 @@ fn overrides(options: &ServeOptions) -> Overrides {
         listen: options.listen.clone(),
         server_id: options.id,
         take_over_zookeeper: options.take_over_zookeeper,
+        jvm_flags: JvmFlags::from_variable("OSTLER_SERVER_JVMFLAGS", &options.properties),
     }
 }
 

@@ -444,7 +444,7 @@ impl Server {
             self.memory_watch = Some(watch);
             self.side.push(side_task::spawn("memory", move || memory.run(&stop))?);
         }
-        if let Some(writer) = consensus.membership_writer {
+        if let Some(mut writer) = consensus.membership_writer {
             self.side.push(side_task::spawn("membership", move || writer.run())?);
         }
         let (core, serving) = (consensus.core, consensus.serving);

@@ -4,8 +4,10 @@
 //! An error is a phrase that starts with "expected" or gives the remedy. The caller adds the name and the value.
 
 pub mod boolean;
+pub mod common_mistakes;
 pub mod duration;
 pub mod file;
+pub mod jvm_flags;
 pub mod moment;
 pub mod properties;
 pub mod secrets;

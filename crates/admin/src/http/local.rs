@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
-use ostler_engine::AuditEntry;
+use ostler_engine::{AuditEntry, AuthSettings};
 use ostler_types::AuthId;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -176,10 +176,8 @@ impl LocalListener {
             connection::close(stream).await;
             return Ok(());
         }
-        // The name is for the audit log. Its scheme satisfies `enforce.auth.schemes`.
-        let required = &self.context.authenticator.settings.required;
-        let scheme = required.iter().map(String::as_str).find(|scheme| *scheme != "ip").unwrap_or("unix");
-        let identities = vec![AuthId::new("super", ""), AuthId::new(scheme, format!("uid={uid}"))];
+        let identities =
+            vec![AuthId::new("super", ""), AuthId::new(AuthSettings::LOCAL_SCHEME, format!("uid={uid}"))];
         // Only this type can peek, and workers take no other. Both use only calls that all stream sockets support.
         let stream = TcpStream::from_std(OwnedFd::from(stream.into_std()?).into())?;
         let mut first = [0];

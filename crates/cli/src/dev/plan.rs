@@ -153,7 +153,7 @@ impl Plan {
     /// Returns the connection settings for clients.
     pub(super) fn access(&self) -> Result<Access> {
         match self.client_configuration() {
-            Some(file) => Ok(Access::read(&file)?),
+            Some(file) => Ok(Access::read(Some(&file), &Default::default())?),
             None => Ok(Access::default()),
         }
     }

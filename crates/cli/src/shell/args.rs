@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use ostler_client::ConnectString;
+use ostler_values::jvm_flags::JvmFlags;
 use ostler_values::{Unit, duration};
 
 use super::commands;
 use super::failure::{Failure, Result};
-use crate::access::{Target, TargetArgs};
+use crate::access::{self, AccessArgs, Target, TargetArgs};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -37,10 +38,11 @@ More: docs/manual/shell.md";
 ///
 /// Supports all zkCli commands under the same names, plus tree, find, cp, mv, export, import, watch and diff. Works
 /// with any ZooKeeper-compatible server.
-// No option has a short form: in `ostler shell create -e /a` (no CONNECT) it would clash with the command's options.
+// Only -D is short: in `ostler shell create -e /a` (no CONNECT) others would clash with the command's options.
 #[derive(Args, Clone, Debug)]
 #[command(override_usage = "ostler shell [OPTIONS] [CONNECT] [COMMAND [ARGUMENT]...]", after_long_help = EXAMPLES)]
 #[command(mut_arg("data_dir", |dir| dir.conflicts_with_all(["auth_file", "server"])))]
+#[command(mut_arg("client_configuration", AccessArgs::deferred))]
 pub struct ShellArgs {
     /// Servers as HOST:PORT,..., optionally followed by a chroot /PATH [default: as --server]
     #[arg(value_name = "CONNECT")]
@@ -66,11 +68,19 @@ pub struct ShellArgs {
     /// In a script, stop at the first command that fails
     #[arg(long)]
     pub stop_on_error: bool,
+    /// A setting of the client configuration, whose file takes precedence. OSTLER_CLIENT_JVMFLAGS can hold such options too
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    properties: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
 }
 
 impl ShellArgs {
+    /// Returns the `-D` options, also those of the environment.
+    pub fn jvm_flags(&self) -> JvmFlags {
+        access::jvm_flags(&self.properties)
+    }
+
     /// Whether the first argument is a connection string rather than a command name.
     fn has_servers(&self) -> bool {
         self.target.server.is_empty() && self.connect.as_deref().is_some_and(|word| !commands::is_name(word))
@@ -78,6 +88,7 @@ impl ShellArgs {
 
     pub(super) fn target(&self) -> Result<Target> {
         let mut options = self.target.clone();
+        options.access.read_with(&self.jvm_flags()).map_err(|error| Failure::Usage(error.to_string()))?;
         if let Some(servers) = self.connect.as_ref().filter(|_| self.has_servers()) {
             // The client's own error has the shell's exit status for an invalid address.
             let invalid =
@@ -123,6 +134,6 @@ mod tests {
         assert_eq!(parse("shell get /a"), r#"127.0.0.1:2181 ["get", "/a"] false"#);
         assert_eq!(parse("shell create -e /a"), r#"127.0.0.1:2181 ["create", "-e", "/a"] false"#);
         let program = Program::command();
-        assert!(program.get_arguments().all(|option| option.get_short().is_none()));
+        assert!(program.get_arguments().filter_map(|option| option.get_short()).eq(['D']));
     }
 }

@@ -25,6 +25,7 @@ mod import;
 mod list_quota;
 mod ls;
 mod mv;
+mod old_forms;
 mod print_watches;
 mod quit;
 mod quota;
@@ -199,6 +200,23 @@ mod tests {
             "whoami",
         ] {
             parse(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+
+    #[test]
+    fn the_forms_of_zookeeper_3_4_are_accepted_but_no_other_extra_word() {
+        for line in [
+            "set /a x 0",
+            "delete /a -1",
+            "setAcl /a world:anyone:r 0",
+            "ls /a watch",
+            "get /a true",
+            "stat /a 1",
+        ] {
+            parse(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+        for line in ["set /a two words", "delete /a /b", "ls /a /b"] {
+            assert!(parse(line).is_err(), "{line}");
         }
     }
 

@@ -20,6 +20,8 @@ pub fn with_zkcli_options(arguments: impl IntoIterator<Item = OsString>) -> Vec<
                 ours.push(option);
                 ours.extend(given.next());
             }
+            Some("-D") => ours.extend([word].into_iter().chain(given.next())),
+            Some(option) if option.starts_with("-D") => ours.push(word),
             Some("-r") => ours.push("--read-only".into()),
             // The shell always waits for a connection.
             Some("-waitforconnection") => {}

@@ -4,9 +4,8 @@
 //! Names are ZooKeeper's, without the `zookeeper.` prefix of its system properties; a key matches with or without that
 //! prefix. A name that ends in `*` is a wildcard row and matches every key with that prefix.
 
-use std::sync::LazyLock;
-
 use ostler_values::Unit;
+use ostler_values::common_mistakes::misspelt;
 
 mod connections;
 mod ensemble;
@@ -178,41 +177,18 @@ pub(crate) fn is_extension(setting: &Setting) -> bool {
     extensions::SETTINGS.iter().any(|row| row.name == setting.name)
 }
 
-/// Every name and alias, paired with its lower-case form.
-static NAMES: LazyLock<Vec<(String, &'static str)>> = LazyLock::new(|| {
-    let names = settings().flat_map(|s| std::iter::once(s.name).chain(s.aliases.iter().copied()));
-    names.map(|name| (name.to_lowercase(), name)).collect()
-});
-
-/// Returns the known name that `key` probably misspells: at most one character in four differs.
+/// Returns the known name that `key` probably misspells.
 pub fn suggest(key: &str) -> Option<String> {
     let key = bare(key);
     // A numbered key such as `server.1` is compared in its wildcard form.
     let number =
         key.rsplit_once('.').map(|(_, end)| end).filter(|end| end.bytes().all(|b| b.is_ascii_digit()));
-    let (name, distance) = match number {
-        Some(number) => nearest(&format!("{}*", &key[..key.len() - number.len()])),
-        None => nearest(key),
+    let names = settings().flat_map(|s| std::iter::once(s.name).chain(s.aliases.iter().copied()));
+    let name = match number {
+        Some(number) => misspelt(&format!("{}*", &key[..key.len() - number.len()]), names),
+        None => misspelt(key, names),
     };
-    (distance * 4 <= key.chars().count()).then(|| name.replace('*', number.unwrap_or("*")))
-}
-
-/// Returns the known name closest to `key`, and the edit distance. Only the first 80 characters are compared, since no
-/// name is longer.
-fn nearest(key: &str) -> (&'static str, usize) {
-    let key: String = key.chars().take(80).flat_map(char::to_lowercase).collect();
-    let length = key.chars().count();
-    let (mut nearest, mut least) = ("", usize::MAX);
-    for (lower, name) in NAMES.iter() {
-        // Names are ASCII, so the length difference is a lower bound on the distance.
-        if lower.len().abs_diff(length) < least {
-            let distance = strsim::osa_distance(&key, lower);
-            if distance < least {
-                (nearest, least) = (name, distance);
-            }
-        }
-    }
-    (nearest, least)
+    Some(name?.replace('*', number.unwrap_or("*")))
 }
 
 #[cfg(test)]
@@ -254,20 +230,6 @@ mod tests {
     }
 
     #[test]
-    fn length_pruning_does_not_change_the_suggestion() {
-        assert!(NAMES.iter().all(|(lower, _)| lower.is_ascii() && lower.len() <= 80));
-        let typos =
-            NAMES.iter().flat_map(|(_, name)| [name[1..].to_owned(), format!("{name}xy"), name.repeat(2)]);
-        for typo in typos.chain(["", "é", "zzzzzzzz"].map(str::to_owned)) {
-            let start: String = typo.to_lowercase().chars().take(80).collect();
-            let distance = |name: &str| strsim::osa_distance(&start, &name.to_lowercase());
-            let least = NAMES.iter().map(|(lower, _)| distance(lower)).min();
-            let (nearest, found) = nearest(&typo);
-            assert_eq!((Some(distance(nearest)), Some(found)), (least, least), "{typo}");
-        }
-    }
-
-    #[test]
     fn a_misspelt_name_finds_its_neighbour() {
         for (typo, intended) in [
             ("ticktime", "tickTime"),
@@ -298,7 +260,6 @@ mod tests {
             ("localSessionsEnabled", "true", false),
             ("ssl.quorum.crl", "no", true),
             ("ssl.quorum.crl", "yes", false),
-            ("db.autocreate", "no", false),
             ("weight.1", "1", true),
         ] {
             assert_eq!(find(name).unwrap().is_no_op(value), is_no_op, "{name}={value}");

@@ -16,12 +16,6 @@ const OLD_TTL: Refusal = Refusal {
      has since 3.5.4; the 3.5.3 encoding is not supported",
     instead: "remove it; extendedTypesEnabled alone allows TTL nodes",
 };
-const EMPTY_START: Refusal = Refusal {
-    why: "Ostler does not check for the file `initialize`, so a server with an empty data directory would \
-     start without it",
-    instead: "remove it, and check dataDir before the first start",
-};
-
 const CATCH_UP: &str = "a lagging server catches up from the log on the leader's disk, and receives a \
  snapshot only if that log lacks the required entries";
 const NO_TRACKER: &str = "messages between servers are not recorded";
@@ -45,15 +39,15 @@ pub(super) const SETTINGS: &[Setting] = &[
         "datadir.autocreate",
         "true",
         "true/false",
-        "Creates `dataDir` and `dataLogDir` if they do not exist.",
+        "Creates `dataDir`, `dataLogDir` and their `ostler/` subdirectories. If false, a server does not start on a \
+         [missing volume](server.md#missing-volumes).",
     ),
-    refused(
+    honoured(
         "db.autocreate",
         "true",
         "true/false",
-        "Starts with an empty tree if there is no data.",
-        &["true"],
-        EMPTY_START,
+        "Starts with an empty tree if there is no data. If false, that needs the file \
+         [`initialize`](server.md#missing-volumes).",
     ),
     honoured(
         "preAllocSize",

@@ -216,5 +216,12 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     no_effect("ssl.sslProvider", "JDK", "text", "Selects the TLS implementation.", ANY_PROVIDER)
         .no_op_values(&["JDK", "OPENSSL", "OPENSSL_REFCNT"]),
+    no_effect(
+        "ssl.client.enable",
+        "false",
+        "true/false",
+        "Makes Kafka's client use TLS.",
+        "only Kafka reads it; secureClientPort enables TLS on a server",
+    ),
     refused("ssl.*", "(none)", "text", "Matches any other setting with this prefix.", &[], UNKNOWN),
 ];

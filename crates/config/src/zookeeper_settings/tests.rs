@@ -1,15 +1,16 @@
 use super::*;
-use crate::{Overrides, parse, read_file};
+use crate::{JvmFlags, parse, read_file};
 
 const BASE: &str = "dataDir=/d\nclientPort=2181\n";
 
 /// Compares a ZooKeeper that was started with the lines `theirs` and the properties `jvm` with an Ostler that has `ours`.
 fn compare(release: Release, theirs: &str, jvm: &[(&str, &str)], ours: &str) -> Vec<Difference> {
-    let load = |text: &[u8]| parse("zoo.cfg", text, &Overrides::default());
+    let load = |text: &[u8], overrides: &Overrides| parse("zoo.cfg", text, overrides);
     let jvm = jvm.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
     let zookeeper = ZooKeeperSettings::new(format!("{BASE}{theirs}").as_bytes(), &jvm, Some(release));
     let text = format!("{BASE}{ours}");
-    zookeeper.differences(text.as_bytes(), &load(text.as_bytes()).unwrap().config, &load)
+    let (text, overrides) = (text.as_bytes(), &Overrides::default());
+    zookeeper.differences((text, overrides), &load(text, overrides).unwrap().config, &load)
 }
 
 fn names(lines: &str, jvm: &[(&str, &str)]) -> Vec<String> {
@@ -18,9 +19,13 @@ fn names(lines: &str, jvm: &[(&str, &str)]) -> Vec<String> {
 
 /// The notes of a file, each with whether it is harmful.
 fn notes_of(text: &str) -> Vec<(String, bool)> {
+    notes_with(text, JvmFlags::default())
+}
+
+fn notes_with(text: &str, jvm_flags: JvmFlags) -> Vec<(String, bool)> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
-    let notes = read_file(file.path(), &Overrides::default()).unwrap().notes;
+    let notes = read_file(file.path(), &Overrides { jvm_flags, ..Overrides::default() }).unwrap().notes;
     let notes = notes.iter().map(|note| (note.to_string(), note.is_harmful()));
     notes.filter(|(text, _)| text.contains("ZooKeeper")).collect()
 }
@@ -120,9 +125,12 @@ fn a_takeover_also_warns_of_harmless_lines_that_have_another_form() {
 }
 
 #[test]
-fn the_properties_of_the_image_are_judged_as_a_jvm_would() {
+fn properties_are_judged_as_a_jvm_would() {
     let harmful = |jvm: &str, file: &str| {
-        let notes = notes_of(&format!("{jvm}\n# End of the JVM's properties.\n{BASE}{file}"));
+        let notes = notes_with(
+            &format!("{BASE}{file}"),
+            JvmFlags::parse("", &Vec::from_iter(jvm.lines().map(str::to_owned))),
+        );
         notes.iter().any(|&(_, is_harmful)| is_harmful)
     };
     assert!(!harmful("zookeeper.skipACL=yes\njute.maxbuffer=65536", ""));

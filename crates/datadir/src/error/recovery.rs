@@ -21,9 +21,16 @@ pub enum RecoveryError {
     )]
     NoMemory { footprint: u64, limit: u64, needed: u64 },
     /// A directory is missing and must not be created.
-    #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or \
-     dataLogDir", .0.display())]
+    #[error(
+        "{} does not exist, and datadir.autocreate is false. Remedy: mount the volume, or correct dataDir or dataLogDir. For a \
+         new server, create that directory", .0.display()
+    )]
     Missing(PathBuf),
+    #[error(
+        "{} has no data, and db.autocreate is false. Remedy: mount the volume, or correct dataDir. For a new server, create \
+         the file `initialize` there", .0.display()
+    )]
+    NoDatabase(PathBuf),
     /// An import or restore is incomplete, and starting empty would look like data loss.
     #[error(
         "the data in {} is not complete. Remedy: run `ostler import-zookeeper` or `ostler snapshot restore` again, or \

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use ostler_config::{DataConfig, Overrides};
 use ostler_storage::{DiskError, FileLock, Identity, SUBDIRECTORY};
 use ostler_tree::State;
+use ostler_types::Zxid;
 
 use super::owner::Owner;
 pub use crate::error::NewDataError;
@@ -51,11 +52,16 @@ impl NewData {
 
     /// Writes `state` as the initial data of a new cluster.
     pub fn fill(self, state: State) -> Result<Identity, NewDataError> {
-        self.fill_as(recovery::new_identity(), state)
+        self.fill_as(recovery::new_identity(), state, None)
     }
 
-    /// Like [`fill`](Self::fill), with a given identity.
-    pub(crate) fn fill_as(self, identity: Identity, mut state: State) -> Result<Identity, NewDataError> {
+    /// Like [`fill`](Self::fill), with a given identity. `backup` is the last zxid of the backup that `state` comes from.
+    pub(crate) fn fill_as(
+        self,
+        identity: Identity,
+        mut state: State,
+        backup: Option<Zxid>,
+    ) -> Result<Identity, NewDataError> {
         let config = self.config()?;
         recovery::write_founding(&recovery::open(&config)?, identity, &mut state, &config)?;
         let expected = state.agreement_digest();
@@ -65,6 +71,9 @@ impl NewData {
             recovery::recover(recovery::open(&config)?, identity, &config)?.data.state.agreement_digest();
         if found != expected {
             return Err(NewDataError::Differs { expected, found });
+        }
+        if let Some(zxid) = backup {
+            recovery::data_paths(&config).mark_restored(zxid).map_err(recovery::RecoveryError::from)?;
         }
         for dir in &self.dirs {
             Owner::of(dir).inspect(|owner| owner.adopt(dir, Some(WORK)));
@@ -83,7 +92,7 @@ impl NewData {
         let [log_dir, .., data_dir] = [&self.dirs[0], &self.dirs[self.dirs.len() - 1]];
         let overrides = Overrides { data_dir: Some(data_dir.join(WORK)), ..Overrides::default() };
         let config = ostler_config::standalone_default(&overrides)?.config.data;
-        Ok(DataConfig { data_log_dir: log_dir.join(WORK), create_missing: true, ..config })
+        Ok(DataConfig { data_log_dir: log_dir.join(WORK), ..config })
     }
 }
 

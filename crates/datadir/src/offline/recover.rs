@@ -309,7 +309,6 @@ impl Survivor {
         DataConfig {
             data_dir: work(&self.config.data_dir),
             data_log_dir: work(&self.config.data_log_dir),
-            create_missing: true,
             ..self.config.clone()
         }
     }

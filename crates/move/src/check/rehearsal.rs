@@ -110,7 +110,6 @@ fn write_files(context: &Context) -> Result<()> {
     let own = DataConfig {
         data_dir: scratch(&data.data_dir),
         data_log_dir: scratch(&data.data_log_dir),
-        create_missing: true,
         ..data.clone()
     };
     let dirs: [&PathBuf; 4] = [&fenced.data_dir, &fenced.log_dir, &own.data_dir, &own.data_log_dir];

@@ -1,6 +1,8 @@
 //! Checks that Ostler would serve with the settings that ZooKeeper has.
 
-use ostler_config::{Class, ConfigError, Loaded, NameCheck, Release, ServerConfig, ZooKeeperSettings};
+use ostler_config::{
+    Class, ConfigError, Loaded, NameCheck, Overrides, Release, ServerConfig, ZooKeeperSettings,
+};
 use ostler_values::boolean;
 
 use super::{Finding, HostReport, Severity};
@@ -37,7 +39,8 @@ pub fn check(
     let severity = if jvm.is_some() { Severity::Problem } else { Severity::Risk };
     let jvm = jvm.unwrap_or_default();
     let settings = ZooKeeperSettings::new(jvm.config.as_ref().unwrap_or(&text), &jvm.properties, release);
-    for difference in settings.differences(&text, &loaded.config, &|text| parse(context, text)) {
+    let load = |text: &[u8], overrides: &Overrides| parse(context, text, overrides);
+    for difference in settings.differences((&text, &context.overrides), &loaded.config, &load) {
         if STARTUP_ONLY.contains(&difference.name.as_str()) {
             report.add(
                 Severity::Note,
@@ -121,17 +124,17 @@ fn lost_features(settings: &ZooKeeperSettings, jvm: &Jvm, config: &ServerConfig)
 
 fn reload(context: &Context) -> Result<(Vec<u8>, Loaded)> {
     let text = read_file(&context.config_file)?.unwrap_or_default();
-    let loaded = parse(context, &text)?;
+    let loaded = parse(context, &text, &context.overrides)?;
     if !is_same(&loaded.config, &context.config) {
         bail!("the configuration has changed since Ostler started, by an edit or a reconfig; restart Ostler");
     }
     Ok((text, loaded))
 }
 
-fn parse(context: &Context, text: &[u8]) -> std::result::Result<Loaded, ConfigError> {
+fn parse(context: &Context, text: &[u8], overrides: &Overrides) -> std::result::Result<Loaded, ConfigError> {
     let file = &context.config_file;
     let read = ostler_values::file::read;
-    ostler_config::parse_with(&file.display().to_string(), Some(file), text, &context.overrides, &read)
+    ostler_config::parse_with(&file.display().to_string(), Some(file), text, overrides, &read)
 }
 
 /// Compares effective settings. ZooKeeper moves unchanged server lines to a new dynamic file when it starts.

@@ -7,12 +7,13 @@ use ostler_storage::Identity;
 use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, ServerId};
+use ostler_types::{NodeId, ServerId, Zxid};
 
 use super::prior_data::{self, PriorData, ZooKeeperPosition};
 use super::{
-    BootstrapOutcome, GRACE_PERIOD_MS, NEW_ENSEMBLE_FILE, NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX,
-    PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announcement, parse_voters,
+    BootstrapOutcome, EXPECTS_DATA_ITEM, GRACE_PERIOD_MS, INITIALIZE_FILE, NEW_ENSEMBLE_FILE,
+    NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX, PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announcement,
+    parse_voters,
 };
 
 /// Time for which a cluster may not know this server without being at fault. At a first start, a peer can have the
@@ -31,6 +32,7 @@ pub struct Discovery {
     now: MonoTime,
     /// Set when the marker file [`NEW_ENSEMBLE_FILE`] exists on this server.
     pub(super) has_new_ensemble_file: bool,
+    allows_empty_tree: bool,
     /// Latest announcement of each uninitialized server.
     uninitialized: BTreeMap<ServerId, PeerAnnouncement>,
     /// Arrival time of each of those announcements.
@@ -58,6 +60,7 @@ impl Discovery {
             prior_data,
             now,
             has_new_ensemble_file: false,
+            allows_empty_tree: true,
             uninitialized: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             initialized: BTreeMap::new(),
@@ -69,6 +72,11 @@ impl Discovery {
     /// Updates the current time and the presence of the marker file [`NEW_ENSEMBLE_FILE`].
     pub fn update(&mut self, now: MonoTime, has_new_ensemble_file: bool) {
         (self.now, self.has_new_ensemble_file) = (now, has_new_ensemble_file);
+    }
+
+    /// Sets whether `db.autocreate` or the file [`INITIALIZE_FILE`] lets this server start without data.
+    pub fn allow_empty_tree(&mut self, is_allowed: bool) {
+        self.allows_empty_tree = is_allowed;
     }
 
     /// Handles a peer's announcement, or its reply with this server's status. Returns `Some` if this server has joined
@@ -109,9 +117,15 @@ impl Discovery {
     /// non-zero ids.
     pub fn try_bootstrap(&self, random_id: &mut dyn FnMut() -> u64) -> Option<BootstrapOutcome> {
         let me = self.server;
+        if self.newest_backup() == Some(me) {
+            // The nominations only avoid a conflict. The cluster serves once a majority has joined it.
+            let is_chosen =
+                self.initialized.is_empty() && self.has_majority() && !self.has_competing_candidate();
+            return is_chosen.then_some(BootstrapOutcome::Restored);
+        }
         let is_enough = if !self.zookeeper_positions().is_empty() {
             self.has_all_acknowledged_writes()
-        } else if !self.unreadable().is_empty() {
+        } else if !self.unreadable().is_empty() || self.expecting_data().is_some() {
             false
         } else if self.missing().is_empty() {
             !self.is_contested()
@@ -160,10 +174,22 @@ impl Discovery {
         self.has_new_ensemble_file || self.uninitialized.values().any(declares_new)
     }
 
-    /// Returns the servers whose Ostler data is lost or unusable.
+    /// Returns the voters that must not start an empty tree, if the other discovered ones are no majority. In ZooKeeper they have no vote.
+    fn expecting_data(&self) -> Option<BTreeSet<ServerId>> {
+        let expects = |server: &ServerId| match self.uninitialized.get(server) {
+            _ if *server == self.server => !self.allows_empty_tree,
+            peer => peer.is_some_and(|peer| peer.text.split(',').any(|item| item == EXPECTS_DATA_ITEM)),
+        };
+        let expecting: BTreeSet<ServerId> = self.voters().map(|(server, _)| server).filter(expects).collect();
+        (!expecting.is_empty() && (expecting.len() + self.missing().len()) * 2 >= self.voters().count())
+            .then_some(expecting)
+    }
+
+    /// Returns the servers whose Ostler data is lost or unusable, or was replaced by a backup.
     fn lost(&self) -> BTreeSet<ServerId> {
         let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_lost(&peer.text));
-        let me = matches!(self.prior_data, PriorData::Lost(_)).then_some(self.server);
+        let me =
+            matches!(self.prior_data, PriorData::Lost(_) | PriorData::Restored(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
@@ -181,6 +207,20 @@ impl Discovery {
             _ => prior_data::zookeeper_position(&self.uninitialized.get(&server)?.text),
         };
         self.voters().filter_map(|(server, _)| Some((server, zookeeper_position(server)?))).collect()
+    }
+
+    /// Returns the reachable voter with the newest restored backup, and among equals the one with the lowest id.
+    fn newest_backup(&self) -> Option<ServerId> {
+        let backup = |server| -> Option<Zxid> {
+            match self.prior_data {
+                PriorData::Restored(zxid) if server == self.server => Some(zxid),
+                _ => prior_data::restored_zxid(&self.uninitialized.get(&server)?.text),
+            }
+        };
+        let here = self.voters().filter(|&(server, _)| self.was_seen_within(server, GRACE_PERIOD_MS));
+        here.filter_map(|(server, _)| Some((backup(server)?, Reverse(server))))
+            .max()
+            .map(|(_, server)| server.0)
     }
 
     /// Whether the newest discovered data contains every write that ZooKeeper has acknowledged. Each such write reached
@@ -261,9 +301,12 @@ impl Discovery {
     pub fn announcement(&self) -> String {
         let mut text = announcement(&self.servers, self.server, &self.prior_data);
         // A server with evidence of an existing cluster nominates no server.
-        let agrees = self.initialized.is_empty() && self.lost().is_empty();
-        if let Some(first) = self.nominee().filter(|_| agrees) {
+        let first = self.newest_backup().or_else(|| self.nominee().filter(|_| self.lost().is_empty()));
+        if let Some(first) = first.filter(|_| self.initialized.is_empty()) {
             text += &format!(",{NOMINEE_PREFIX}{first}");
+        }
+        if !self.allows_empty_tree {
+            text += &format!(",{EXPECTS_DATA_ITEM}");
         }
         if self.has_new_ensemble_file {
             text += &format!(",{NEW_ENSEMBLE_ITEM}");
@@ -317,6 +360,13 @@ impl Discovery {
         if !self.initialized.is_empty() {
             return self.reason_to_join();
         }
+        if let Some(server) = self.newest_backup() {
+            return format!(
+                "{this}, and the ensemble will start from the backup on server {server} once a majority of its voters \
+                 runs; start them with the same server.N lines, empty or restored. To serve alone, remove the other \
+                 servers' lines on server {server}"
+            );
+        }
         let lost = self.lost();
         if !lost.is_empty() {
             return format!(
@@ -345,6 +395,13 @@ impl Discovery {
         }
         if !zookeeper_positions.is_empty() && (zookeeper_positions.len() * 2 <= self.voters().count()) {
             return self.reason_for_more_data(&missing, zookeeper_positions.into_keys().collect());
+        }
+        if let Some(servers) = self.expecting_data().filter(|_| zookeeper_positions.is_empty()) {
+            return format!(
+                "{this}, and waits for servers with data: db.autocreate is false on {}. Check that the volumes are \
+                 mounted. For a new ensemble, create the file {INITIALIZE_FILE} in dataDir on each server",
+                server_list(servers)
+            );
         }
         if missing.is_empty() {
             return match this {
@@ -395,6 +452,11 @@ impl Discovery {
         let servers = self.initialized.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let is_settled = self.first_status.is_some_and(|at| self.now >= at + ADMISSION_MS);
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
+            Some(PeerStatus::Replaceable { .. }) if matches!(this, PriorData::Restored(_)) => format!(
+                "{this}, but servers in its server.N lines (seen at {servers}) belong to another cluster; on each server \
+                 whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and \
+                 start it again"
+            ),
             Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
                  ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \

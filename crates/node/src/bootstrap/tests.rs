@@ -76,6 +76,27 @@ fn majority_bootstraps_only_if_the_ensemble_is_declared_new() {
 }
 
 #[test]
+fn an_empty_tree_needs_a_majority_that_allows_it() {
+    for allowed in 0..8_u8 {
+        let [mut first, others @ ..] = [1, 2, 3].map(|id| {
+            let mut discovery = uninitialized(id, &LINES[..3], &PriorData::New);
+            discovery.allow_empty_tree(allowed & (1 << (id - 1)) != 0);
+            discovery
+        });
+        for (id, mut other) in (2..).zip(others) {
+            deliver(&mut other, peer(1, &LINES[..3], None, ""), None);
+            deliver(
+                &mut first,
+                PeerAnnouncement { text: other.announcement(), ..peer(id, &LINES[..3], None, "") },
+                None,
+            );
+        }
+        assert_eq!(found(&first).is_some(), allowed.count_ones() >= 2, "{allowed:b}");
+        assert_eq!(first.reason().contains("db.autocreate"), allowed.count_ones() < 2);
+    }
+}
+
+#[test]
 fn all_voters_bootstrap_immediately() {
     let mut discovery = uninitialized(1, &LINES[..3], &PriorData::New);
     assert!(
@@ -522,4 +543,34 @@ fn a_first_start_does_not_advise_a_reconfig() {
     // Server 2 has joined, but does not have the membership yet.
     discovery.handle_announcement(peer(2, &LINES, Some(7), ""), Some(PeerStatus::Unknown), later);
     assert!(discovery.reason().ends_with("to admit it"), "{}", discovery.reason());
+}
+
+#[test]
+fn a_majority_starts_from_its_newest_backup_and_never_empty() {
+    let [old, new] = [5, 6].map(|zxid| PriorData::Restored(Zxid(zxid)));
+    let (empty, lost) = (PriorData::New, PriorData::Lost(String::new()));
+    for (running, expected) in [
+        (vec![&old], None),
+        (vec![&old, &old], Some(1)),
+        (vec![&old, &old, &old], Some(1)),
+        (vec![&old, &new, &new], Some(2)),
+        (vec![&empty, &empty, &old], Some(3)),
+        (vec![&lost, &old], Some(2)),
+    ] {
+        let mut all: Vec<_> =
+            (1..).zip(&running).map(|(id, data)| (id, uninitialized(id, &LINES[..3], data))).collect();
+        for from in (0..all.len()).cycle().take(2 * all.len()) {
+            let (id, text) = (all[from].0, all[from].1.announcement());
+            for (_, other) in all.iter_mut().filter(|(other, _)| *other != id) {
+                deliver(other, PeerAnnouncement { text: text.clone(), ..peer(id, &LINES, None, "") }, None);
+            }
+        }
+        let outcomes: Vec<_> =
+            all.iter().filter_map(|(id, discovery)| Some((*id, found(discovery)?))).collect();
+        assert_eq!(
+            outcomes,
+            Vec::from_iter(expected.map(|id| (id, BootstrapOutcome::Restored))),
+            "{running:?}"
+        );
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use crate::local_socket::{failed, succeeded};
 use crate::server::{Server, run, text};
 
 #[test]
@@ -32,6 +33,17 @@ fn commands_log_in_with_a_jaas_file() {
     let hers = with_password("hers");
     let output = shell(&hers);
     assert!(text(&output.stdout).contains("ann"), "{}{}", text(&output.stdout), text(&output.stderr));
+    // The file and the option each need the other.
+    let property = format!("-Djava.security.auth.login.config={}/hers.jaas", dir.path().display());
+    let demanding = file("demanding", "zookeeper.sasl.client=true");
+    let zkcli = ["shell", &property, "-client-configuration", &demanding, "-server", &address];
+    let create = ["create", "/a", "x", "auth::cdrwa"];
+    let data = dir.path().join("data");
+    let local = run(&[&["shell", "--data-dir", data.to_str().unwrap()][..], &create].concat());
+    assert!(failed(local).contains("Acl is not valid"), "the name in the audit log is no identity");
+    succeeded(run(&[&zkcli[..], &create].concat()));
+    assert!(succeeded(run(&[&zkcli[..], &["getAcl", "/a"]].concat())).contains("'sasl,'ann"));
+
     // This user is the super user.
     let backup = dir.path().join("backup.snap");
     let saved = run(&[

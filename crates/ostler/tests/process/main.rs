@@ -1,6 +1,7 @@
 //! Tests of the server as a process: kills, stops, stalls, full disks, and data that it must refuse.
 
 mod admin;
+mod autocreate;
 mod backup;
 mod bench;
 mod changes;
@@ -8,6 +9,7 @@ mod client_operations;
 mod client_sessions;
 mod container;
 mod content;
+mod copies;
 mod counters;
 mod default_server;
 mod deletions;

@@ -8,12 +8,13 @@ use ostler_config::EnsembleConfig;
 use ostler_node::{
     BootstrapOutcome, DataPaths, Discovery, LostData, PeerAnnouncement, PeerStatus, PriorData,
 };
-use ostler_peers::{Hello, PeerEvent};
+use ostler_peers::{Hello, IDENTITY_VERSION, PeerEvent};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
 use ostler_types::NodeId;
 
+use crate::faults::RecentRefusal;
 use crate::messages::CoreEvent;
 
 /// Interval between checks of the operator's marker files and of the reason for waiting.
@@ -22,8 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_DELAY: Duration = Duration::from_secs(1);
 /// Interval at which an unchanged reason is logged again.
 const LOG_REPEAT: Duration = Duration::from_secs(60);
-/// Time for which a [`PeerEvent::Unreachable`] is the reason for waiting: several of its repetitions.
-const UNREACHABLE_FOR: Duration = Duration::from_secs(3);
 
 /// Announces this server to its peers until it has bootstrapped or joined a cluster. `events` carries only peer events.
 /// The reason for waiting is logged and stored in `waits_for`. `announce` replaces the text sent to peers, which is
@@ -34,26 +33,31 @@ const UNREACHABLE_FOR: Duration = Duration::from_secs(3);
 pub fn wait(
     (node, past): (NodeId, &PriorData),
     config: &EnsembleConfig,
-    home: &DataPaths,
+    (home, allows_empty_tree): (&DataPaths, impl Fn() -> bool),
     events: &Receiver<CoreEvent>,
     waits_for: &StartupStatus,
     announce: impl Fn(String),
 ) -> Result<Option<BootstrapOutcome>, RecvTimeoutError> {
     let me = (config.server_id, node);
     let mut discovery = Discovery::new(me, config.servers.clone(), past.clone(), clock::now());
+    discovery.allow_empty_tree(allows_empty_tree());
     let mut reason = WaitReason::log_first(discovery.reason());
     let (mut polled_at, mut announced) = (Instant::now(), String::new());
-    let mut unreachable = None;
+    let unreachable = RecentRefusal::default();
     loop {
         waits_for.lock().clone_from(&reason.text);
         let joined = match events.recv_timeout(POLL_INTERVAL) {
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
                 // Only a cluster member can report this server's status.
                 let standing = standing.filter(|standing| *standing != PeerStatus::Uninitialized);
+                // An earlier release would admit a restored server to the cluster that the backup is meant to replace.
+                let may_join =
+                    hello.versions.newest >= IDENTITY_VERSION || !matches!(past, PriorData::Restored(_));
+                let standing = standing.filter(|standing| may_join || *standing != PeerStatus::Member);
                 discovery.handle_announcement(caller(hello), standing, clock::now())
             }
             Ok(CoreEvent::Peer(PeerEvent::Unreachable { reason })) => {
-                unreachable = Some((reason, Instant::now()));
+                unreachable.set(reason);
                 None
             }
             Ok(_) | Err(RecvTimeoutError::Timeout) => None,
@@ -66,6 +70,7 @@ pub fn wait(
                 return Ok(None);
             }
             discovery.update(clock::now(), home.has_new_ensemble_file());
+            discovery.allow_empty_tree(allows_empty_tree());
             let introduction = discovery.announcement();
             if announced != introduction {
                 announce(introduction.clone());
@@ -79,8 +84,7 @@ pub fn wait(
             }
             return Ok(Some(outcome));
         }
-        let cause = unreachable.as_ref().filter(|(_, at)| at.elapsed() < UNREACHABLE_FOR);
-        reason.update(cause.map_or_else(|| discovery.reason(), |(text, _)| text.clone()), Instant::now());
+        reason.update(unreachable.get().unwrap_or_else(|| discovery.reason()), Instant::now());
     }
 }
 
@@ -160,7 +164,7 @@ mod tests {
         let outcome = wait(
             (NodeId(101), &PriorData::New),
             &config_of(1, &LINES),
-            &home(),
+            (&home(), || true),
             &receiver,
             &waits_for,
             announce,
@@ -199,7 +203,7 @@ mod tests {
         let outcome = wait(
             (NodeId(101), &past),
             &config_of(1, &LINES),
-            &home,
+            (&home, || true),
             &events,
             &StartupStatus::default(),
             announce,
@@ -218,8 +222,15 @@ mod tests {
             *announced.borrow_mut() = text;
             sender.take();
         };
-        wait((NodeId(101), &PriorData::New), &config_of(1, &LINES), &home, &events, &waits_for, announce)
-            .unwrap_err();
+        wait(
+            (NodeId(101), &PriorData::New),
+            &config_of(1, &LINES),
+            (&home, || true),
+            &events,
+            &waits_for,
+            announce,
+        )
+        .unwrap_err();
         assert!(announced.borrow().ends_with(",new"), "{announced:?}");
         let reason = waits_for.lock();
         assert!(reason.contains("server 3 ("), "{reason}");

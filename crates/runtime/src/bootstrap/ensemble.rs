@@ -8,7 +8,7 @@ use std::sync::mpsc::Receiver;
 use ostler_config::{EnsembleConfig, ServerConfig};
 use ostler_datadir::member::Member;
 use ostler_datadir::recovery::{self, Recovered, RecoveryError};
-use ostler_datadir::{new_tree, take_over};
+use ostler_datadir::{autocreate, new_tree, take_over};
 use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupState, Uninitialized};
 use ostler_peers::{Myself, NameDefault, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use ostler_platform::listen::{self, PortUse};
@@ -16,11 +16,11 @@ use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
-use ostler_types::NodeId;
+use ostler_types::{NodeId, Zxid};
 
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
-use crate::core::peer_addresses::PeerAddressBook;
+use crate::core::peer_addresses::{PeerAddressBook, PeerPolicy};
 use crate::core::server_lines::has_configured_secret;
 use crate::limits::memory::{Memory, Purpose, Sizes};
 use crate::messages::CoreEvent;
@@ -64,6 +64,7 @@ pub fn open(
     waits_for: &StartupStatus,
     certificates: &Arc<CertificateExpiry>,
 ) -> Result<Opened, BootstrapError> {
+    autocreate::check_directories(&config.data)?;
     let memory = Memory::before_start(config.memory_limit);
     let permit = memory.permit(Purpose::Recovery);
     let limits = RecoveryLimits {
@@ -81,7 +82,7 @@ pub fn open(
                 [bytes, usage.limit, usage.limit_for(bytes)].map(|bytes| bytes.div_ceil(1 << 20));
             Err(RecoveryError::NoMemory { footprint, limit, needed }.into())
         }
-        (opened, _) => opened,
+        (opened, _) => opened.inspect(|_| autocreate::remove_marker(&config.data)),
     }
 }
 
@@ -98,17 +99,38 @@ fn open_within(
         let member = Member::new(&config.data, ensemble.server_id, waits_for);
         let mut member = member.with_limits(limits).with_other_voters(ensemble.has_other_voters());
         return match member.start()? {
-            StartupState::Uninitialized(unborn) => {
-                initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
-            }
+            StartupState::Uninitialized(unborn) => initialize(
+                config,
+                ensemble,
+                (member, Candidate::Empty(unborn)),
+                (sender, events),
+                waits_for,
+                certificates,
+            ),
             StartupState::Data(recovered) => {
-                resume(config, ensemble, &directory, sender, certificates, recovered)
+                match home.unused_backup(&recovered.data).map_err(RecoveryError::from)? {
+                    Some(backup) if ensemble.has_other_voters() => {
+                        let restored = Candidate::Restored(Box::new(recovered), backup);
+                        initialize(
+                            config,
+                            ensemble,
+                            (member, restored),
+                            (sender, events),
+                            waits_for,
+                            certificates,
+                        )
+                    }
+                    _ => resume(config, ensemble, &directory, sender, certificates, recovered),
+                }
             }
         };
     }
     let data_dir = take_over::open_standalone(&config.data, waits_for)?;
     let mut unborn = home.uninitialized_node(&data_dir).map_err(RecoveryError::from)?;
     let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
+    if is_empty && !autocreate::allows_empty_tree(&config.data) {
+        return Err(RecoveryError::NoDatabase(config.data.data_dir.clone()).into());
+    }
     if is_empty && !config.data.root_owners.is_empty() {
         let state = Box::new(new_tree::state(BTreeMap::new(), &config.data));
         recovery::bootstrap_standalone(&data_dir, unborn.take(), state, &config.data)?;
@@ -132,7 +154,14 @@ fn open_within(
         let unborn =
             Uninitialized { node, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
         let member = Member::new(&config.data, ensemble.server_id, waits_for).with_limits(limits);
-        return initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
+        return initialize(
+            config,
+            ensemble,
+            (member, Candidate::Empty(unborn)),
+            (sender, events),
+            waits_for,
+            certificates,
+        );
     }
     home.remove_new_ensemble_file().map_err(RecoveryError::from)?;
     let recovered = recovery::recover_within(data_dir, recovery::new_identity(), &config.data, limits)?;
@@ -154,32 +183,57 @@ pub fn open_recovered(
     }
 }
 
+/// A server that belongs to no cluster yet.
+enum Candidate {
+    Empty(Uninitialized),
+    /// It has the backup with this last zxid.
+    Restored(Box<Recovered>, Zxid),
+}
+
 /// Waits until this server belongs to a cluster, and initializes its data directory.
 fn initialize(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
-    (mut member, unborn): (Member<'_>, Uninitialized),
+    (mut member, candidate): (Member<'_>, Candidate),
     (sender, events): (&CoreSender, &Receiver<CoreEvent>),
     waits_for: &StartupStatus,
     certificates: &Arc<CertificateExpiry>,
 ) -> Result<Opened, BootstrapError> {
-    let (node, home) = (unborn.node, recovery::data_paths(&config.data));
+    let (node, prior_data) = match &candidate {
+        Candidate::Empty(unborn) => (unborn.node, unborn.prior_data.clone()),
+        // One restored directory may have been copied to all hosts.
+        Candidate::Restored(_, backup) => {
+            (NodeId(ostler_platform::random::random_id()), PriorData::Restored(*backup))
+        }
+    };
+    let home = recovery::data_paths(&config.data);
     let (directory, _) = recovery::directories(&config.data);
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
-    let says = ostler_node::announcement(&ensemble.servers, ensemble.server_id, &unborn.prior_data);
+    let mut says = ostler_node::announcement(&ensemble.servers, ensemble.server_id, &prior_data);
+    let allows_empty_tree = || autocreate::allows_empty_tree(&config.data);
+    if !allows_empty_tree() {
+        says += &format!(",{}", ostler_node::EXPECTS_DATA_ITEM);
+    }
     let myself = introduction.of(None, node, (0, 0), says);
     let (peers, address_book, names) =
-        start_peers(config, ensemble, &directory, myself, sender, certificates)?;
+        start_peers(config, ensemble, &directory, (myself, None), sender, certificates)?;
     address_book.update_peers(&peers);
     let ended =
         |_| RecoveryError::from(DataError::Inconsistent("stopped before joining a cluster".to_owned()));
     let announce = |text| peers.set_members(text);
-    let outcome = discovery::wait((node, &unborn.prior_data), ensemble, &home, events, waits_for, announce)
-        .map_err(ended)?;
+    let outcome = discovery::wait(
+        (node, &prior_data),
+        ensemble,
+        (&home, allows_empty_tree),
+        events,
+        waits_for,
+        announce,
+    )
+    .map_err(ended)?;
     waits_for.lock().clear();
     let volume = member.volume.take();
-    let recovered = match outcome {
-        Some(BootstrapOutcome::Bootstrapped(identity, members)) => {
+    let recovered = match outcome.map(|outcome| (outcome, candidate)) {
+        Some((BootstrapOutcome::Bootstrapped(identity, members), Candidate::Empty(unborn))) => {
             let recovered = match volume {
                 Some(volume) => {
                     volume.bootstrap(members, |state| member.initialize(unborn, identity, Some(state)))?
@@ -192,7 +246,21 @@ fn initialize(
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
             recovered
         }
-        Some(BootstrapOutcome::Joined(identity)) => {
+        Some((BootstrapOutcome::Restored, Candidate::Restored(restored, _))) => {
+            tracing::info!("the ensemble starts from the backup on this server");
+            *restored
+        }
+        Some((BootstrapOutcome::Joined(identity), Candidate::Restored(restored, backup))) => {
+            tracing::warn!(
+                cluster = format_args!("{:016x}", identity.cluster_id),
+                "joined a cluster that another server has started: its data replaces the restored backup up to zxid {backup}"
+            );
+            member.replace_backup(*restored, identity)?
+        }
+        Some((BootstrapOutcome::Bootstrapped(..) | BootstrapOutcome::Restored, _)) => {
+            unreachable!("a server starts a cluster only from the data that it has announced")
+        }
+        Some((BootstrapOutcome::Joined(identity), Candidate::Empty(unborn))) => {
             // The cluster's data is at least as new as the local ZooKeeper files.
             drop(volume);
             // The server finds out whether it is a member only from the log.
@@ -223,11 +291,12 @@ fn resume(
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
+    let sole_voter = recovered.data.is_sole_voter().then_some(NodeId(recovered.data.identity.node_id));
     let (peers, address_book, _) = start_peers(
         config,
         ensemble,
         directory,
-        introduction.of_data(&recovered.data),
+        (introduction.of_data(&recovered.data), sole_voter),
         sender,
         certificates,
     )?;
@@ -263,7 +332,8 @@ impl LocalIdentity<'_> {
 
     fn of_data(&self, recovered: &ostler_node::Recovered) -> Myself {
         let identity = recovered.identity;
-        let members = ostler_node::members_text(&self.ensemble.servers, self.ensemble.this());
+        let members = ostler_node::members_text(&self.ensemble.servers, self.ensemble.this())
+            + &ostler_node::claim_text(recovered.state.membership(), Some(NodeId(identity.node_id)));
         self.of(Some(identity), NodeId(identity.node_id), recovered.last(), members)
     }
 }
@@ -272,11 +342,13 @@ fn start_peers(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     directory: &Path,
-    myself: Myself,
+    (myself, sole_voter): (Myself, Option<NodeId>),
     sender: &CoreSender,
     certificates: &Arc<CertificateExpiry>,
 ) -> Result<(Peers, Arc<PeerAddressBook>, Arc<NameDefault>), BootstrapError> {
-    let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()));
+    let from_any_address = config.quorum.from_any_address.clone();
+    let policy = PeerPolicy { has_reconfig: config.reconfig_enabled, from_any_address, sole_voter };
+    let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()).with_policy(policy));
     let settings = peer_settings(config, directory, certificates)?;
     // Bind only now: deriving secrets from passwords takes a while, and peers would wait for a reply.
     let mut listeners = Vec::new();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use ostler_config::{SaslConfig, ServerConfig};
+use ostler_config::{JAAS_FILE, JvmFlags, SaslConfig, ServerConfig};
 use ostler_engine::{FrontendId, LoginStep, SaslSettings};
 use ostler_sasl::jaas::{self, JaasError, JaasFile};
 use ostler_sasl::{Mechanism, SectionError, ServerSettings};
@@ -68,6 +68,17 @@ pub fn missing_environment(config: &ServerConfig) -> Option<(&'static str, Strin
         }
         _ => None,
     }
+}
+
+/// Like [`missing_environment`], for the client login in the JAAS file that `flags` name.
+pub fn missing_client_environment(flags: &JvmFlags) -> Option<(&'static str, String)> {
+    let file = parse(flags.get(JAAS_FILE).map(Path::new).filter(|file| file.is_file())?).ok()?;
+    let section = file.section(flags.get("zookeeper.sasl.clientconfig").unwrap_or("Client"))?;
+    let Err(SectionError::Environment { variable, value, .. }) = ostler_sasl::Credentials::of_client(section)
+    else {
+        return None;
+    };
+    std::env::var_os(variable).is_none().then_some((variable, value))
 }
 
 /// Whether the default directory of MIT Kerberos' replay cache is missing or read-only, as in a container with a read-only root.

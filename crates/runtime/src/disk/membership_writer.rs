@@ -2,12 +2,17 @@
 //! other thread should wait for that.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
 
 use ostler_config::{MembershipFiles, ServerConfig};
 use ostler_tree::{Membership, PendingChange};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
+
+/// Interval and number of the checks for late edits after a write. They cover a minute, as for `slow-command >> zoo.cfg`.
+const MERGE_INTERVAL: Duration = Duration::from_millis(100);
+const MERGES: usize = 600;
 
 /// The membership to write to the files.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,6 +29,7 @@ pub struct MembershipWatch {
     server_id: ServerId,
     /// `None` without configuration files.
     jobs: Option<Sender<Job>>,
+    may_write: bool,
     /// The version in the files.
     written: Zxid,
     /// Whether the server lines are already in a separate dynamic configuration file.
@@ -71,6 +77,7 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
         jobs: writer.is_some().then_some(sender),
         written: config.ensemble.as_ref().map_or(Zxid::ZERO, |ensemble| ensemble.version),
         is_split: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.dynamic_file.is_some()),
+        may_write: true,
         proposed: None,
         seen: None,
         own: None,
@@ -82,15 +89,24 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
 impl MembershipWatch {
     /// Processes the current membership. Returns whether it has changed since the last call.
     pub fn observe(&mut self, membership: &Membership, last_zxid: Zxid) -> bool {
-        let pending = membership.pending.as_ref().map(|pending| pending.begun);
-        let now = (membership.version, pending, membership.voters.len() + membership.learners.len());
-        if self.seen == Some(now) {
+        if !self.has_changed(membership) {
             return false;
         }
-        self.seen = Some(now);
+        self.seen = Some(summary(membership));
         self.log_if_restart_needed(membership);
         self.write(membership, last_zxid);
         true
+    }
+
+    pub(crate) fn has_changed(&self, membership: &Membership) -> bool {
+        self.seen != Some(summary(membership))
+    }
+
+    /// Suspends or resumes the writing of the files.
+    pub(crate) fn allow_writes(&mut self, may_write: bool) {
+        if std::mem::replace(&mut self.may_write, may_write) != may_write {
+            self.seen = None;
+        }
     }
 
     fn log_if_restart_needed(&mut self, membership: &Membership) {
@@ -139,7 +155,7 @@ impl MembershipWatch {
         let members = &membership.members;
         // A removed server keeps the last configuration that included it.
         let slot = membership.slot_of(self.server_id);
-        if self.jobs.is_none() || !slot.is_some_and(|slot| members.contains_key(&slot)) {
+        if self.jobs.is_none() || !self.may_write || !slot.is_some_and(|slot| members.contains_key(&slot)) {
             return;
         }
         if let Some(pending) = &membership.pending
@@ -174,9 +190,26 @@ impl MembershipWatch {
 }
 
 impl MembershipWriter {
+    /// Waits for the next job, and meanwhile keeps the edits that have overlapped with the last one.
+    fn next_job(&mut self, merges: usize) -> Option<Job> {
+        let mut intervals = std::iter::repeat_n(MERGE_INTERVAL, merges);
+        loop {
+            let job = self.jobs.recv_timeout(intervals.next().unwrap_or(Duration::MAX));
+            if let Err(error) = self.files.merge_late_edits() {
+                tracing::error!(%error, "an edit of the configuration file is lost: repeat it");
+                return job.or_else(|_| self.jobs.recv()).ok();
+            }
+            if job != Err(RecvTimeoutError::Timeout) {
+                return job.ok();
+            }
+        }
+    }
+
     /// Writes until every sender is dropped.
-    pub fn run(&self) {
-        for job in &self.jobs {
+    pub fn run(&mut self) {
+        let mut merges = 0;
+        while let Some(job) = self.next_job(merges) {
+            merges = MERGES;
             let (done, version) = match &job {
                 Job::Propose(members, version) => (self.files.propose(with_ids(members), *version), version),
                 Job::Commit(members, version) => (self.files.commit(with_ids(members), *version), version),
@@ -196,6 +229,11 @@ impl MembershipWriter {
             }
         }
     }
+}
+
+fn summary(membership: &Membership) -> (Zxid, Option<LogIndex>, usize) {
+    let pending = membership.pending.as_ref().map(|pending| pending.begun);
+    (membership.version, pending, membership.voters.len() + membership.learners.len())
 }
 
 fn with_ids(members: &BTreeMap<ServerId, ServerSpec>) -> impl Iterator<Item = (ServerId, &ServerSpec)> {
@@ -239,6 +277,7 @@ mod tests {
             is_split: false,
             proposed: None,
             seen: None,
+            may_write: true,
             own: None,
             listens_at: None,
         };

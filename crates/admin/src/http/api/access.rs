@@ -12,7 +12,6 @@ use ostler_config::{ServerConfig, Whitelist, Word};
 use ostler_engine::{AuditEntry, AuthSettings};
 use ostler_storage::Identity;
 use ostler_tls::ClientAuth;
-use ostler_types::AuthId;
 
 use super::caller::Caller;
 use super::error::{ApiError, Result};
@@ -147,8 +146,7 @@ impl Policy {
             return Ok(());
         }
         let require = |is_met: bool, denial| if is_met { Ok(()) } else { Err(denial) };
-        let is_required = |id: &AuthId| auth.required.contains(&id.scheme);
-        require(auth.required.is_empty() || caller.identities.iter().any(is_required), Denial::WrongScheme)?;
+        require(auth.admits(&caller.identities), Denial::WrongScheme)?;
         let is_near = self.allows_anonymous || (caller.client.is_local() && !caller.is_proxied);
         match need {
             Need::Nothing | Need::Report(_) => Ok(()),

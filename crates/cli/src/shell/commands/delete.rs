@@ -3,6 +3,7 @@
 use clap::Args;
 use ostler_client::Version;
 
+use super::old_forms::TrailingVersion;
 use crate::shell::failure::{At, Result};
 use crate::shell::session::Session;
 
@@ -13,10 +14,13 @@ pub(crate) struct Delete {
     #[arg(short, value_name = "VERSION", allow_negative_numbers = true)]
     version: Option<i32>,
     path: String,
+    #[command(flatten)]
+    trailing: TrailingVersion,
 }
 
 impl Delete {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
+        self.trailing.warn();
         session.client()?.delete(&self.path, version(self.version)).await.at(&self.path)
     }
 }

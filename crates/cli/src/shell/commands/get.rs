@@ -5,6 +5,7 @@ use std::io;
 use clap::Args;
 use serde::Serialize;
 
+use super::old_forms::TrailingWatch;
 use crate::shell::data::{JsonData, encode_base64};
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
@@ -27,6 +28,8 @@ pub(crate) struct Get {
     #[arg(short = 'x')]
     hex: bool,
     path: String,
+    #[command(flatten)]
+    trailing: TrailingWatch,
 }
 
 #[derive(Serialize)]
@@ -43,7 +46,7 @@ struct GetOutput<'a> {
 impl Get {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (client, path) = (session.client()?, self.path.as_str());
-        let (data, stat) = if self.watch {
+        let (data, stat) = if self.watch || self.trailing.is_given() {
             let (data, stat, watch) = client.get_data_and_watch(path).await.at(path)?;
             session.events.on_data(path, watch);
             (data, stat)

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use clap::Args;
 use serde::Serialize;
 
+use super::old_forms::TrailingWatch;
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{PATH, Report, Text};
 use crate::shell::session::Session;
@@ -24,6 +25,8 @@ pub(crate) struct Ls {
     #[arg(short = 'R')]
     recursive: bool,
     path: String,
+    #[command(flatten)]
+    trailing: TrailingWatch,
 }
 
 #[derive(Serialize)]
@@ -45,7 +48,7 @@ impl Ls {
         if self.recursive {
             let subtree = Subtree::read(&client, path, usize::MAX).await?;
             for znode in subtree.children_first() {
-                if self.watch {
+                if self.watch || self.trailing.is_given() {
                     let (.., watch) = client.get_children_and_watch(&znode.path).await.at(&znode.path)?;
                     session.events.on_children(&znode.path, watch);
                 }
@@ -53,7 +56,7 @@ impl Ls {
             }
             return Ok(());
         }
-        let (mut children, stat) = if self.watch {
+        let (mut children, stat) = if self.watch || self.trailing.is_given() {
             let (children, stat, watch) = client.get_children_and_watch(path).await.at(path)?;
             session.events.on_children(path, watch);
             (children, stat)

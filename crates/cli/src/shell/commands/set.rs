@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::delete::version;
+use super::old_forms::TrailingVersion;
 use crate::shell::data::decode_base64;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::request_size;
@@ -24,10 +25,13 @@ pub(crate) struct Set {
     path: String,
     #[arg(allow_negative_numbers = true)]
     data: String,
+    #[command(flatten)]
+    trailing: TrailingVersion,
 }
 
 impl Set {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
+        self.trailing.warn();
         let data = match self.base64 {
             true => decode_base64(&self.data).map_err(Failure::Usage)?,
             false => self.data.clone().into_bytes(),

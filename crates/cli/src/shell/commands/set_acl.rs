@@ -4,6 +4,7 @@ use clap::Args;
 use ostler_client::pipeline;
 
 use super::delete::version;
+use super::old_forms::TrailingVersion;
 use crate::shell::acl::AclList;
 use crate::shell::failure::{At, Result};
 use crate::shell::session::Session;
@@ -25,10 +26,13 @@ pub(crate) struct SetAcl {
     path: String,
     /// SCHEME:ID:PERMISSIONS,... with permissions from "cdrwa"
     acl: AclList,
+    #[command(flatten)]
+    trailing: TrailingVersion,
 }
 
 impl SetAcl {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
+        self.trailing.warn();
         let (client, AclList(acl), version) = (session.client()?, &self.acl, version(self.version));
         let paths = match self.recursive {
             true => {

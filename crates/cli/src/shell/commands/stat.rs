@@ -3,6 +3,7 @@
 use clap::Args;
 use ostler_client::ErrorCode;
 
+use super::old_forms::TrailingWatch;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 use crate::shell::stat::StatOutput;
@@ -14,12 +15,14 @@ pub(crate) struct StatOf {
     #[arg(short)]
     watch: bool,
     path: String,
+    #[command(flatten)]
+    trailing: TrailingWatch,
 }
 
 impl StatOf {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (client, path) = (session.client()?, self.path.as_str());
-        let stat = if self.watch {
+        let stat = if self.watch || self.trailing.is_given() {
             let (stat, watch) = client.exists_and_watch(path).await.at(path)?;
             session.events.on_data(path, watch);
             stat

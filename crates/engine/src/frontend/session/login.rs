@@ -200,9 +200,7 @@ impl Frontend {
 
     /// Whether the client has an identity of a required scheme, or none is required.
     pub(in crate::frontend) fn is_authenticated(&self, id: ConnId) -> bool {
-        let required = &self.settings.auth.required;
-        let is_required = |identity: &AuthId| required.iter().any(|scheme| *scheme == *identity.scheme);
-        required.is_empty() || self.connections[id].auth.iter().any(is_required)
+        self.settings.auth.admits(&self.connections[id].auth)
     }
 
     /// Rejects the request at the start of `rest` of a client that is not [authenticated](Self::is_authenticated), and closes the

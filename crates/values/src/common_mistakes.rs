@@ -1,15 +1,13 @@
-//! Detects syntax carried over from shells and other formats. A properties file has no quotes, trailing comments or
+//! Detects misspelt names, and syntax from shells and other formats. A properties file has no quotes, trailing comments or
 //! variables. They become part of the value, so data would be written to an unintended directory.
-
-use std::path::Path;
 
 /// Quotes or a comment that became part of a value by mistake.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Mistake<'a> {
+pub struct Mistake<'a> {
     /// The error message.
     pub text: &'static str,
     /// The intended value.
-    pub(crate) intended: &'a str,
+    pub intended: &'a str,
 }
 
 const QUOTES: [char; 8] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'];
@@ -54,30 +52,21 @@ pub fn path(path: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns a message suffix if earlier runs wrote data to the mistaken path of the setting `name`, so that the data
-/// does not appear lost.
-pub(crate) fn stray_data_hint(name: &str, value: &str) -> String {
-    let path = Path::new(value);
-    if !["dataDir", "dataLogDir"].contains(&name) || !path.join(ostler_storage::SUBDIRECTORY).is_dir() {
-        return String::new();
-    }
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    format!("; earlier runs have left data in {}: move it to the intended directory", path.display())
+/// Returns the name that `key` probably misspells: at most one character in four differs, ignoring case. Names are ASCII.
+pub fn misspelt<'a>(key: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let (length, key) = (key.chars().count(), key.to_lowercase());
+    // The difference in length is a lower bound on the distance.
+    let similar = names.into_iter().filter(|name| name.len().abs_diff(length) * 4 <= length);
+    let distances = similar.map(|name| (strsim::osa_distance(&key, &name.to_lowercase()), name));
+    distances
+        .filter(|(distance, _)| distance * 4 <= length)
+        .min_by_key(|&(distance, _)| distance)
+        .map(|(_, name)| name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn data_in_a_directory_of_an_odd_name_is_found() {
-        let root = tempfile::tempdir().unwrap();
-        let value = format!("{}/data # comment", root.path().display());
-        assert_eq!(stray_data_hint("dataDir", &value), "");
-        std::fs::create_dir_all(Path::new(&value).join("ostler")).unwrap();
-        assert!(stray_data_hint("dataDir", &value).contains(&format!("data in {value}: ")));
-        assert_eq!(stray_data_hint("clientPortAddress", &value), "");
-    }
 
     #[test]
     fn quotes_and_comments_are_found_and_ordinary_values_left_alone() {

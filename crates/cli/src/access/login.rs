@@ -1,0 +1,62 @@
+//! The SASL login of a client configuration.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ostler_client::sasl::{JaasFileError, Login};
+use ostler_client::{Connecting, ServerAddress, Transport};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct LoginSettings {
+    pub(super) jaas_file: Option<PathBuf>,
+    /// Set if a property names the file. `JVMFLAGS` often has the server's, and zkCli then goes on without a login.
+    pub(super) is_optional: bool,
+    /// Defaults to `Client`.
+    pub(super) section: Option<String>,
+    /// The Kerberos principal of all servers. Defaults to `service/HOST`.
+    pub(super) principal: Option<String>,
+    pub(super) service: Option<String>,
+    pub(super) realm: Option<String>,
+}
+
+impl LoginSettings {
+    /// Reads the JAAS file, if there is one, and returns a transport that logs in.
+    pub(super) fn over(
+        &self,
+        transport: &Arc<dyn Transport>,
+    ) -> Result<Option<Arc<dyn Transport>>, JaasFileError> {
+        let Some(file) = &self.jaas_file else { return Ok(None) };
+        match Login::from_jaas_file(file, self.section.as_deref().unwrap_or("Client")) {
+            Ok(login) => {
+                Ok(Some(Arc::new(LoggingIn { settings: self.clone(), login, transport: transport.clone() })))
+            }
+            Err(error) if self.is_optional => {
+                eprintln!("warning: continuing without a SASL login: {error}");
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn principal_of(&self, host: &str) -> String {
+        let service = self.service.as_deref().unwrap_or("zookeeper");
+        let principal = self.principal.clone().unwrap_or_else(|| format!("{service}/{host}"));
+        match &self.realm {
+            Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
+            _ => principal,
+        }
+    }
+}
+
+struct LoggingIn {
+    settings: LoginSettings,
+    login: Login,
+    transport: Arc<dyn Transport>,
+}
+
+impl Transport for LoggingIn {
+    fn connect(&self, server: &ServerAddress) -> Connecting {
+        let login = self.login.clone().server_principal(&self.settings.principal_of(&server.host));
+        login.over(self.transport.clone()).connect(server)
+    }
+}

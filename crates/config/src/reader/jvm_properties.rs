@@ -1,0 +1,105 @@
+//! Reads `-D` options as settings.
+
+use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
+
+use super::{Origin, RawSetting, Reader, printable};
+
+/// Prefixes of the properties of Java itself and of its logging.
+const OF_JAVA: &[&str] = &[
+    "com.",
+    "file.",
+    "java.",
+    "javax.",
+    "jdk.",
+    "log4j",
+    "logback",
+    "networkaddress.",
+    "sun.",
+    "user.",
+    "zookeeper.console.threshold",
+    "zookeeper.log.",
+    "zookeeper.root.logger",
+    "zookeeper.tracelog.",
+];
+/// Prefixes of the properties that others read. `JVMFLAGS` is also for `zkCli.sh`.
+const OF_OTHERS: &[&str] = &[
+    KRB5_CONF,
+    "zookeeper.client.secure",
+    "zookeeper.clientCnxnSocket",
+    "zookeeper.sasl.client",
+    "zookeeper.server.principal",
+    "zookeeper.server.realm",
+];
+
+/// Returns the properties that are meant for a server.
+pub(crate) fn settings(flags: &JvmFlags) -> impl Iterator<Item = &(String, String)> {
+    flags
+        .properties
+        .iter()
+        .filter(|(key, _)| !is_of_java(key) && !OF_OTHERS.iter().any(|prefix| key.starts_with(prefix)))
+}
+
+/// Adds the settings that the reader lacks, and a note about the options for Java.
+pub(crate) fn read(reader: &mut Reader, flags: &JvmFlags) {
+    for (key, value) in settings(flags) {
+        reader.add(RawSetting::new(Origin::Property, key, value));
+    }
+    let of_java =
+        flags.properties.iter().filter(|(key, _)| is_of_java(key)).map(|(key, _)| format!("-D{key}"));
+    let idle: Vec<String> =
+        flags.others.iter().cloned().chain(of_java).map(|flag| printable(&flag)).collect();
+    if !idle.is_empty() {
+        reader
+            .note_at(Origin::Property, format!("without effect, since there is no JVM: {}", idle.join(" ")));
+    }
+}
+
+fn is_of_java(key: &str) -> bool {
+    ![JAAS_FILE, KRB5_CONF].contains(&key) && OF_JAVA.iter().any(|prefix| key.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Overrides, parse, read_addresses, standalone_default};
+
+    fn with(flags: &str) -> Overrides {
+        Overrides { jvm_flags: JvmFlags::parse(flags, &[]), ..Overrides::default() }
+    }
+
+    #[test]
+    fn a_property_overrides_only_defaults_and_earlier_properties() {
+        let flags = with("-Dzookeeper.snapCount=5 -Dzookeeper.snapCount=6 -DtickTime=100");
+        let loaded = parse("zoo.cfg", b"dataDir=/d\nclientPort=1\ntickTime=3000", &flags).unwrap();
+        assert_eq!(
+            (loaded.config.data.snapshot_after_transactions.get(), loaded.config.sessions.tick_ms.get()),
+            (6, 3000)
+        );
+        assert_eq!(loaded.notes, []);
+        assert_eq!(
+            standalone_default(&with("-DclientPort=7")).unwrap().config.listen.client.unwrap().port,
+            7
+        );
+    }
+
+    #[test]
+    fn settings_for_java_and_for_clients_are_no_errors() {
+        let flags = with("-Xmx1g -Djavax.net.ssl.keyStorePassword=hunter2 -Dzookeeper.server.principal=zk/a");
+        let notes =
+            parse("zoo.cfg", b"dataDir=/d\nclientPort=1\nssl.client.enable=true", &flags).unwrap().notes;
+        let [kafka, java] = &notes[..] else { panic!("{notes:?}") };
+        assert!(kafka.to_string().starts_with("zoo.cfg:3: ssl.client.enable has no effect"), "{kafka}");
+        assert!(java.to_string().ends_with("no JVM: -Xmx1g -Djavax.net.ssl.keyStorePassword"), "{java}");
+    }
+
+    #[test]
+    fn a_probe_finds_the_addresses_without_the_servers_properties() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "dataDir=/d\nsecureClientPort=4\nserver.1=a:1:2;3\ntickTime=x").unwrap();
+        let found = read_addresses(file.path(), &with("")).unwrap();
+        assert_eq!(
+            ["dataDir", "clientPort", "secureClientPort"].map(|name| found["settings"][name].to_string()),
+            ["\"/d\"", "3", "4"]
+        );
+    }
+}

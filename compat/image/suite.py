@@ -206,7 +206,7 @@ def any_user_with_a_read_only_root(test: Test) -> None:
     answers(server, "zkServer.sh", "status", expected="Mode: standalone")
     answers(server, "sh", "-c", "echo srvr | nc localhost 2181", expected="standalone")
     assert "-Xmx64m" in server.output()
-    assert "jute.maxbuffer=2097152" in (data / "conf" / "with-jvm-flags.cfg").read_text()
+    answers(server, "curl", "http://localhost:8080/commands/sysp", expected="2097152")
 
 
 def the_user_of_the_image(test: Test) -> None:
@@ -336,7 +336,7 @@ def a_command_that_writes_its_own_zoo_cfg(test: Test) -> None:
         zkServer.sh start-foreground"""
     server = test.start(entrypoint=["bash", "-x", "-c", script], volumes={"/var/lib/zookeeper": test.volume("data")})
     server.serves()
-    answers(server, "sh", "-c", "grep jute.maxbuffer=8388608 /conf/with-jvm-flags.cfg")
+    answers(server, "curl", "http://localhost:8080/commands/sysp", expected="8388608")
 
 
 def a_start_in_the_background_first(test: Test) -> None:

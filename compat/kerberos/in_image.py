@@ -76,6 +76,8 @@ def kerberos_as_hadoop_configures_it(test: Any) -> None:
         client = ("KRB5_CONFIG=/kerberos/krb5.conf", "KRB5_CLIENT_KTNAME=/kerberos/client.keytab")
         shell = server.execute("env", *client, "zkCli.sh", "--client-configuration", "/kerberos/client.properties", "localhost", "whoami")
         assert "sasl: bob\n" in shell.stdout, shell.stdout + shell.stderr
+        shell = server.execute("env", f"CLIENT_JVMFLAGS={variables['SERVER_JVMFLAGS']}", "zkCli.sh", "localhost", "whoami")
+        assert "sasl: bob\n" in shell.stdout, shell.stdout + shell.stderr
         server.stop()
 
         volumes = {"/kerberos": files, "/etc/krb5.conf": files / "krb5.conf", "/data": test.volume("data", 1000)}

@@ -338,13 +338,14 @@ class LaterStarts(Container):
 
 
 class Starts(Container):
-    """What zkServer.sh gives to `ostler`: a program in its place shows the file and the options."""
+    """What zkServer.sh gives to `ostler`: a program in its place shows the flags, the file and the options."""
 
     def setUp(self):
         super().setUp()
         (self.directory / "bin" / "ostler").unlink()
         real = f'case $* in *--print-config) exec {program()} "$@" ;; esac'
-        (self.directory / "bin" / "ostler").write_text(f'#!/bin/sh\n{real}\ncat "$2"\nshift 2\necho "options: $*"\n')
+        flags = 'set -f; for flag in $OSTLER_SERVER_JVMFLAGS; do echo "$flag"; done'
+        (self.directory / "bin" / "ostler").write_text(f'#!/bin/sh\n{real}\n{flags}\ncat "$2"\nshift 2\necho "options: $*"\n')
         (self.directory / "bin" / "ostler").chmod(0o755)
 
     def served(self, *command, **variables):
@@ -469,7 +470,7 @@ class OtherImages(Starts):
         self.assertEqual(self.served(**links)[1], "")
 
     def test_options_that_every_jvm_reads_are_settings(self):
-        self.assertIn("zookeeper.snapCount=9", self.served(JAVA_TOOL_OPTIONS="-Dzookeeper.snapCount=9")[0])
+        self.assertIn("-Dzookeeper.snapCount=9", self.served(JAVA_TOOL_OPTIONS="-Dzookeeper.snapCount=9")[0])
 
 
 class InThePlaceOfKeeper(Starts):
@@ -516,10 +517,17 @@ class InThePlaceOfKeeper(Starts):
 class WhatIsServed(Starts):
     def test_properties_are_settings(self):
         flags = "-Xmx512m -Dzookeeper.extendedTypesEnabled=true -Djute.maxbuffer=0x3fffff -Dlog4j.foo=1"
-        lines, said = self.served("sh", "-c", "zkServer.sh start-foreground", SERVER_JVMFLAGS="-Dzookeeper.snapCount=77", JVMFLAGS=flags)
-        for line in ("zookeeper.extendedTypesEnabled=true", "jute.maxbuffer=0x3fffff", "zookeeper.snapCount=77", "clientPort=2181"):
-            self.assertIn(line, lines)
-        self.assertIn("there is no JVM: -Xmx512m -Dlog4j.foo=1", said)
+        lines, _ = self.served(SERVER_JVMFLAGS="-Dzookeeper.snapCount=77", JVMFLAGS=flags, ZOO_DATADIR_AUTOCREATE_DISABLE="1")
+        self.assertEqual(lines[:6], ["-Dzookeeper.datadir.autocreate=false", "-Dzookeeper.snapCount=77", *flags.split()])
+        self.assertEqual(os.listdir(self.directory / "conf"), ["zoo.cfg"])
+
+    def test_an_edit_of_the_file_for_a_read_only_root_is_saved(self) -> None:
+        (self.directory / "conf").rmdir()
+        self.served()
+        file = self.directory / "data" / "conf" / "zoo.cfg"
+        file.write_text(edited := file.read_text() + "maxCnxns=9\n")
+        self.assertIn("zoo.cfg.edited", self.served()[1])
+        self.assertEqual(file.with_name("zoo.cfg.edited").read_text(), edited)
 
     def test_data_of_zookeeper_is_taken_over(self):
         start = ("sh", "-c", "zkServer.sh start-foreground")
@@ -527,12 +535,12 @@ class WhatIsServed(Starts):
         (self.directory / "data" / "version-2").mkdir()
         self.assertIn("options: --take-over-zookeeper", self.served(*start)[0])
         self.assertIn("options: ", self.served(*start, ZOO_CFG_takeOverZooKeeper="false")[0])
+        self.assertIn("options: ", self.served(*start, JVMFLAGS="-DtakeOverZooKeeper=false")[0])
 
     def test_settings_that_zookeeper_ignored_stop_a_takeover_and_are_logged_otherwise(self):
         def served(**variables):
-            file = self.directory / "served.cfg"
-            file.write_text("\n".join(self.served(**variables)[0][:-1]))
-            return [program(), "serve", file, "--take-over-zookeeper"]
+            flags = [line for line in self.served(**variables)[0] if line.startswith("-D")]
+            return [program(), "serve", self.directory / "conf" / "zoo.cfg", *flags, "--take-over-zookeeper"]
 
         def notes(**variables):
             return subprocess.run([*served(**variables), "--print-config"], capture_output=True, text=True, check=True).stdout
@@ -552,13 +560,13 @@ class WhatIsServed(Starts):
     def test_those_in_java_env_too(self):
         (self.directory / "conf" / "java.env").write_text('JVMFLAGS="-Xms128M -Djute.maxbuffer=8388608"\n')
         lines, _ = self.served("sh", "-c", "zkServer.sh start-foreground")
-        self.assertIn("jute.maxbuffer=8388608", lines)
+        self.assertIn("-Djute.maxbuffer=8388608", lines)
 
     def test_a_chart_that_starts_java(self):
         main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
         line = f'java -cp "/a/*:/b" -Xmx2G -Dzookeeper.snapCount=5 {main} {self.directory}/conf/zoo.cfg'
         lines, _ = self.served("sh", "-c", line)
-        self.assertIn("zookeeper.snapCount=5", lines)
+        self.assertIn("-Dzookeeper.snapCount=5", lines)
         self.assertIn("clientPort=2181", lines)
 
 
@@ -572,12 +580,6 @@ class Encodings(Starts):
             file.write_bytes(save(text))
             yield file
 
-    def test_a_configuration_with_flags(self) -> None:
-        lines = ["maxClientCnxns=7", f"dataDir={self.directory}/data", "# é € 😀", "clientPort=2181"]
-        for _ in self.saved("conf/zoo.cfg", "\n".join(lines) + "\n"):
-            served, _ = self.served(JVMFLAGS="-Dzookeeper.snapCount=77")
-            self.assertEqual(served[1:], ["zookeeper.snapCount=77", "# End of the JVM's properties.", *lines, "options: "])
-
     def test_a_configuration_that_forbids_a_takeover(self) -> None:
         self.files("data/version-2/snapshot.0", "data/version-2/log.1")
         for _ in self.saved("conf/zoo.cfg", f"takeOverZooKeeper=false\ndataDir={self.directory}/data\nclientPort=2181\nsnapCount=9\n"):
@@ -587,7 +589,7 @@ class Encodings(Starts):
     def test_files_with_flags(self) -> None:
         for name in ("java.env", "zookeeper-env.sh"):
             for _ in self.saved(f"conf/{name}", 'WORDS=mntr\nJVMFLAGS="-Dzookeeper.4lw.commands.whitelist=$WORDS"\nreturn\n'):
-                self.assertEqual([line for line in self.served()[0] if "4lw" in line], ["zookeeper.4lw.commands.whitelist=mntr"])
+                self.assertEqual([line for line in self.served()[0] if "4lw" in line], ["-Dzookeeper.4lw.commands.whitelist=mntr"])
             (self.directory / "conf" / name).unlink()
 
     def test_passwords(self) -> None:
@@ -662,9 +664,10 @@ class OnAHost(unittest.TestCase):
             self.assertLess(time.monotonic(), deadline, done.stderr)
         self.assertEqual(done.stdout, "Mode: standalone\n")
 
-    def shell(self, *command: str) -> str:
+    def shell(self, *command: str, **variables: str) -> str:
         line = [str(self.home / "bin" / "zkCli.sh"), "--config", str(self.config.parent), "-server", f"127.0.0.1:{self.port}", *command]
-        return subprocess.run(line, capture_output=True, text=True, check=True, timeout=60).stdout
+        environment = {"PATH": os.defpath, **variables}
+        return subprocess.run(line, env=environment, cwd=self.directory, capture_output=True, text=True, check=True, timeout=60).stdout
 
     def other_process(self, *arguments: str) -> subprocess.Popen[bytes]:
         """A process with these arguments, whose id is in the pid file."""
@@ -713,12 +716,13 @@ class OnAHost(unittest.TestCase):
         (self.config.parent / "zookeeper-env.sh").write_text(f'ZOOCFGDIR="{other}"\nZOOCFG=my.cfg\nZOOPIDFILE="$ZOOBINDIR/../run/zk.pid"\n')
         flags = 'flags=(-Xmx1g -Dzookeeper.snapCount=77)\nSERVER_JVMFLAGS+=" ${flags[*]}"\n'
         (other / "java.env").write_text(f'{flags}[[ -n $UNSET ]] || ZOO_LOG_DIR="{self.directory}/log"\n')
-        self.call("start", JVMFLAGS="-Djute.maxbuffer=2097152")
+        self.call("start", JVMFLAGS="-Dzookeeper.maxCnxn=9")
         self.wait_until_it_serves()
-        served = Path("/proc", (self.home / "run" / "zk.pid").read_text(), "cmdline").read_text().split("\0")[2]
-        self.assertIn("zookeeper.snapCount=77\njute.maxbuffer=2097152\n", Path(served).read_text())
-        self.assertEqual(Path(served).stat().st_mode & 0o777, 0o600)
-        self.assertTrue(any((self.directory / "log").iterdir()))
+        arguments = Path("/proc", (self.home / "run" / "zk.pid").read_text(), "cmdline").read_text().split("\0")
+        self.assertEqual(arguments[1:], ["serve", str(other / "my.cfg"), ""])
+        [log] = (self.directory / "log").iterdir()
+        self.assertIn("there is no JVM: -Xmx1g", log.read_text())
+        self.assertIn("did you mean maxCnxns?", log.read_text())
         self.assertIn("STOPPED", self.call("stop"))
 
     def test_servers_that_share_the_scripts_are_independent(self) -> None:
@@ -758,6 +762,8 @@ class OnAHost(unittest.TestCase):
             self.assertFalse(self.pid_file.exists())
 
         fails("there is no dataDir", ZOO_DATADIR_AUTOCREATE_DISABLE="1")
+        self.pid_file.parent.mkdir()
+        fails("mount the volume", ZOO_DATADIR_AUTOCREATE_DISABLE="1")
         fails("there is no", ZOOCFG="missing.cfg")
         fails("maxSessionTimeout", JVMFLAGS="-Dzookeeper.maxSessionTimeout=long")
         fails("Set ZOO_LOG_DIR", ZOO_LOG_DIR="/dev/null/logs")
@@ -785,9 +791,23 @@ class OnAHost(unittest.TestCase):
         self.assertRegex(self.call("version"), r"^ostler \d")
         self.assertIn("start-foreground", self.call("frob", status=2))
 
-    def test_client_flags_are_not_ignored_silently(self) -> None:
-        self.script = self.home / "bin" / "zkCli.sh"
-        self.assertIn("CLIENT_JVMFLAGS has no effect", self.call("--help", CLIENT_JVMFLAGS="-Dzookeeper.client.secure=true"))
+    def test_tls_and_logins_that_only_the_flags_configure(self) -> None:
+        create = [str(program()), "tls", "create", "127.0.0.1", "--client", "app", "--dir", "tls"]
+        subprocess.run(create, cwd=self.directory, capture_output=True, check=True)
+        stores = "-Dzookeeper.ssl.keyStore.location=tls/{0}/keys.pem -Dzookeeper.ssl.trustStore.location=tls/{0}/trust.pem"
+        (self.directory / "jaas").write_text(
+            'Server { DigestLoginModule required user_app="pw"; }; Client { DigestLoginModule required username="app" password="pw"; };'
+        )
+        (self.config.parent / "java.env").write_text("JVMFLAGS=-Djava.security.auth.login.config=jaas\n")
+        self.config.write_text(self.config.read_text().replace("clientPort", "secureClientPort") + "sessionRequireClientSASLAuth=true\n")
+        self.call("start", SERVER_JVMFLAGS=stores.format("servers/127.0.0.1"))
+        self.wait_until_it_serves()
+
+        client = f"-Dzookeeper.client.secure=true {stores.format('clients/app')}"
+        self.assertIn("sasl: app", self.shell("whoami", CLIENT_JVMFLAGS=client))
+        (self.directory / "data" / f"ostler-{self.port}.sock").unlink()
+        self.assertIn("CLIENT_JVMFLAGS", self.call("status", status=1))
+        self.wait_until_it_serves(CLIENT_JVMFLAGS=client)
 
 
 class Names(unittest.TestCase):

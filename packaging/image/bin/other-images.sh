@@ -14,8 +14,12 @@ is_met() {
 
 # Whether a variable has properties for the server that it does not get from its own options.
 has_unread_properties() {
-    settings_of_flags "$1" 2>/dev/null | grep -E '^(zookeeper\.|jute\.|java\.security\.auth\.login\.config=)' |
-        while IFS= read -r property; do has_line "$file" -xF -e "$property" -e "${property#zookeeper.}" || echo unread; done | grep -q .
+    printf '%s\n' "$1" | tr -s ' \t' '\n\n' | grep -E '^-D(zookeeper\.|jute\.|java\.security\.auth\.login\.config=)' |
+        grep -vE '^-Dzookeeper\.(log\.|root\.logger=|console\.threshold=|tracelog\.)' |
+        while IFS= read -r flag; do
+            case " $OSTLER_SERVER_JVMFLAGS " in *[[:space:]]"$flag"[[:space:]]*) continue ;; esac
+            has_line "$config" -xF -e "${flag#-D}" -e "${flag#-Dzookeeper.}" || echo unread
+        done | grep -q .
 }
 
 # A server that has run before keeps running, so that an upgrade does not stop it.
@@ -31,7 +35,7 @@ check_other_images() {
     for name in $(env | sed -nE 's/^([A-Z_][A-Za-z0-9_]*)=..*/\1/p' | sort -u); do
         if ! is_set "$name" || is_ignored "$name" || is_link_of_a_service "$name"; then continue; fi
         case $name in
-        ZOO_* | CLIENT_* | ZK_SERVER_HEAP) continue ;;
+        ZOO_* | OSTLER_* | CLIENT_* | ZK_SERVER_HEAP) continue ;;
         *OPTS | *OPTIONS | *FLAGS | *ARGS)
             if has_unread_properties "$(value_of "$name")"; then refuse_variable "$name" 'Put its properties into JVMFLAGS'; fi
             continue

@@ -23,6 +23,7 @@ ZOO_CFG_EXTRA own - - more lines of `zoo.cfg`, separated by white space
 ZOO_CONF_DIR own - - directory of `zoo.cfg`
 ZOO_DATA_DIR own dataDir -
 ZOO_DATA_LOG_DIR own dataLogDir - directory of the log, [if a volume keeps it](#volumes)
+ZOO_DATADIR_AUTOCREATE_DISABLE own datadir.autocreate - any value turns the setting off, as in `zkServer.sh`
 ZOO_LOG_DIR own - - output of a server that `zkServer.sh start` has put into the background
 ZOO_LOG4J_PROP own - - its first word is the level of the log, as in `ZOO_LOG_LEVEL`
 ZK_SERVER_HEAP none - - there is no JVM, and the server allocates memory as needed

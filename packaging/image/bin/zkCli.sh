@@ -9,21 +9,13 @@ if [ "${1:-}" = --config ]; then
     ZOOCFGDIR=$2
     shift 2
 fi
-if [ -n "$is_image" ]; then
-    # The user of ZOO_CLIENT_USER.
+read_environment_files
+if [ -n "$is_image" ] && [ -z "${OSTLER_CLIENT_CONFIGURATION+set}" ]; then
+    # The user of ZOO_CLIENT_USER, unless the caller names another.
     client=$(dirname "$(configuration)")/made-client.cfg
-    if [ -z "${OSTLER_CLIENT_CONFIGURATION+set}" ] && [ -r "$client" ]; then export OSTLER_CLIENT_CONFIGURATION="$client"; fi
-else
-    read_environment_files
-    case ${OSTLER_CLIENT_CONFIGURATION:+given}$* in
-    given* | *-client-configuration*) ;;
-    *)
-        case ${CLIENT_JVMFLAGS:-} in
-        *-Dzookeeper.client.secure=* | *-Djava.security.auth.login.config=*)
-            say 'CLIENT_JVMFLAGS has no effect, since there is no JVM. Put its properties into a file, and name that in OSTLER_CLIENT_CONFIGURATION'
-            ;;
-        esac
-        ;;
+    case "${CLIENT_JVMFLAGS:-} $*" in
+    *-Djava.security.auth.login.config=*) ;;
+    *) [ ! -r "$client" ] || export OSTLER_CLIENT_CONFIGURATION="$client" ;;
     esac
 fi
-exec "$program" shell "$@"
+OSTLER_CLIENT_JVMFLAGS=$(client_flags) exec "$program" shell "$@"

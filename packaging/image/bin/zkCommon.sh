@@ -73,14 +73,17 @@ wrong() {
     mistakes=1
 }
 
-# The options that a JVM would get. Later ones win.
-jvm_flags() { printf '%s\n' "${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} ${SERVER_JVMFLAGS:-} ${JVMFLAGS:-} ${_JAVA_OPTIONS:-}"; }
+# The options that a JVM would get, with $1 for those of its role. Later ones win.
+jvm_flags() { printf '%s\n' "${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} $1 ${JVMFLAGS:-} ${_JAVA_OPTIONS:-}"; }
+
+server_flags() {
+    jvm_flags "${OSTLER_SERVER_JVMFLAGS:-} ${ZOO_DATADIR_AUTOCREATE_DISABLE:+-Dzookeeper.datadir.autocreate=false} ${SERVER_JVMFLAGS:-}"
+}
+
+client_flags() { jvm_flags "${OSTLER_CLIENT_JVMFLAGS:-} ${CLIENT_JVMFLAGS:-}"; }
 
 # Where ZooKeeper's scripts look for options of the JVM, too. The first file may change ZOOCFGDIR.
 read_environment_files() {
     include "$ZOOCFGDIR/zookeeper-env.sh"
     include "$ZOOCFGDIR/java.env"
-    # MIT Kerberos takes this property of Java from the environment.
-    krb5_conf=$(jvm_flags | tr -s ' \t' '\n\n' | sed -n 's/^-Djava\.security\.krb5\.conf=//p' | tail -n 1)
-    if [ -n "$krb5_conf" ]; then export KRB5_CONFIG="$krb5_conf"; fi
 }

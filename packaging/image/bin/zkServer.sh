@@ -8,56 +8,24 @@ set -eu
 scripts=$(dirname "$(readlink -f "$0")")
 if [ -f "$scripts/zkEnv.sh" ]; then . "$scripts/zkEnv.sh"; else . zkEnv.sh; fi
 
-# The properties among the options of the JVM, as lines of a configuration. Those about Java itself mean nothing here.
-settings_of_flags() {
-    without_effect=
-    set -f
-    for flag in $1; do
-        case $flag in
-        -Djava.security.auth.login.config=*) ;;
-        -Djava.security.krb5.conf=*) continue ;;
-        -Djava.* | -Djavax.* | -Djdk.* | -Dsun.* | -Dcom.* | -Dfile.* | -Duser.* | -Dlog4j* | -Dlogback* | -Dnetworkaddress.* | \
-            -Dzookeeper.log.* | -Dzookeeper.root.logger=* | -Dzookeeper.console.threshold=* | -Dzookeeper.tracelog.* | [!-]* | -[!D]*)
-            without_effect="$without_effect $flag"
-            continue
-            ;;
-        esac
-        printf '%s\n' "${flag#-D}" | sed 's/\\/\\\\/g'
-    done
-    set +f
-    if [ -n "$without_effect" ]; then say "JVMFLAGS: without effect, since there is no JVM:$without_effect"; fi
-}
-
-# Prints the file to serve: the configuration itself, or a copy with the properties before it. What the file says wins, as in ZooKeeper.
-with_jvm_flags() {
-    settings=$(settings_of_flags "$(jvm_flags)")
-    # The server reports a file that cannot be read.
-    if [ -z "$settings" ] || [ ! -r "$config" ]; then
-        echo "$config"
-        return
-    fi
-    # Several servers on a host may share a directory of configurations, and need not be able to write to it.
-    if [ -n "$is_image" ]; then directory=$(writable_directory); else directory=$data; fi
-    made=$directory/with-jvm-flags.cfg
-    umask 077
-    {
-        printf '# Made by zkServer.sh at each start, of JVMFLAGS and %s.\n%s\n' "$config" "$settings"
-        # By this line, the server tells which of the settings ZooKeeper would have ignored.
-        echo "# End of the JVM's properties."
-        text_of "$config"
-    } >"$made.new"
-    mv "$made.new" "$made"
-    echo "$made"
-}
-
 # setting NAME: from what `ostler serve --print-config` has shown; empty if it is not set.
 setting() { printf '%s\n' "$shown" | sed -n "s/^ *\"$1\": //p" | sed 's/,$//; s/^null$//; s/^"\(.*\)"$/\1/; s/\\\(["\\]\)/\1/g'; }
 
-# Prints the settings of the configuration with the properties, and writes no file.
-print_config() { { settings_of_flags "$(jvm_flags)" 2>/dev/null && text_of "$config"; } | "$program" serve /dev/stdin --print-config; }
+# The options go through the environment, where other users cannot see their passwords.
+read_flags() {
+    read_environment_files
+    OSTLER_SERVER_JVMFLAGS=$(server_flags)
+    export OSTLER_SERVER_JVMFLAGS
+}
+
+# Sets `shown` for a probe or a stop, which must also work with an invalid file, or without the server's properties.
+show_addresses() { shown=$("$program" serve "$config" --print-config --or-addresses); }
 
 # Whether the server goes on with ZooKeeper's data, as it does after a change of only the image or the archive.
-takes_over() { { [ -d "$data/version-2" ] || [ -d "$old_log/version-2" ]; } && ! has_line "$file" '^[^#]*takeOverZooKeeper'; }
+takes_over() {
+    case $OSTLER_SERVER_JVMFLAGS in *takeOverZooKeeper=*) return 1 ;; esac
+    { [ -d "$data/version-2" ] || [ -d "$old_log/version-2" ]; } && ! has_line "$config" '^[^#]*takeOverZooKeeper'
+}
 
 is_running() { [ -d "/proc/$1" ] && ! grep -q '^State:[[:space:]]*Z' "/proc/$1/status" 2>/dev/null; }
 
@@ -66,10 +34,11 @@ end_process() {
     while is_running "$1"; do sleep 0.1; done
 }
 
-# Sets `host` and `port` from `shown`.
+# Sets `host`, `port` and `port_name` from `shown`.
 find_address() {
-    port=$(setting clientPort)
-    if [ -n "$port" ]; then host=$(setting clientPortAddress); else host=$(setting secureClientPortAddress); fi
+    if [ -n "$(setting clientPort)" ]; then port_name=clientPort; else port_name=secureClientPort; fi
+    port=$(setting $port_name)
+    host=$(setting ${port_name}Address)
     case $host in '' | 0.0.0.0 | ::) host=127.0.0.1 ;; esac
 }
 
@@ -88,10 +57,9 @@ serve_in_image() {
     # Who has replaced the entrypoint may rely on the variables all the same, at each start.
     if [ -z "${made_by_entrypoint:-}" ] && is_made; then exec docker-entrypoint.sh "$0" start-foreground; fi
     [ -f "$config" ] || fail "there is no $config"
-    read_environment_files
-    file=$(with_jvm_flags)
+    read_flags
     # The server itself reports a configuration that cannot be used.
-    shown=$(ostler serve "$file" --print-config 2>/dev/null) || exec ostler serve "$file"
+    shown=$(ostler serve "$config" --print-config 2>/dev/null) || exec ostler serve "$config"
     . mounts.sh
     . volumes.sh
     . other-images.sh
@@ -116,14 +84,14 @@ serve_in_image() {
         say "the log is in $data and not in $configured_log, so that it lasts as long as the data"
         set -- "$@" --data-log-dir "$log"
     fi
-    exec ostler serve "$file" "$@"
+    exec ostler serve "$config" "$@"
 }
 
 # The server with this configuration, if it runs.
 server() {
     for pid in $(pidof ostler || true); do
         case $(tr '\0' ' ' <"/proc/$pid/cmdline") in
-        *"ostler serve $config "* | *"ostler serve "*"/with-jvm-flags.cfg "*) echo "$pid" ;;
+        *"ostler serve $config "*) echo "$pid" ;;
         esac
     done
 }
@@ -138,20 +106,19 @@ stop_in_image() {
     if [ -n "$pid" ]; then end_process "$pid"; else say "there is no server to stop"; fi
 }
 
-# Sets `shown` from the arguments of the running server. These include the properties of its JVMFLAGS, which
-# a probe may not have, and those of a container that was started as `ostler serve ...`.
+# Sets `shown` from the arguments of the running server, which may have been started as `ostler serve ...`.
 find_in_image() {
+    read_flags
     pid=$(server | head -n 1)
     if [ -z "$pid" ]; then
         for other in $(pidof ostler || true); do
             if [ "$(tr '\0' '\n' <"/proc/$other/cmdline" | sed -n 2p)" = serve ]; then pid=$other; fi
         done
     fi
-    if [ -n "$pid" ] && shown=$(xargs -0 sh -c 'exec ostler "$@" --print-config' <"/proc/$pid/cmdline" 2>/dev/null); then
+    if [ -n "$pid" ] && shown=$(xargs -0 sh -c 'exec ostler "$@" --print-config --or-addresses' <"/proc/$pid/cmdline" 2>/dev/null); then
         :
     elif [ -f "$config" ]; then
-        read_environment_files
-        shown=$(print_config)
+        show_addresses
     else
         shown='"clientPort": 2181'
     fi
@@ -159,17 +126,12 @@ find_in_image() {
 
 # ---- On a host. Units and roles rely on ZooKeeper's files, exit statuses, and words such as STARTED.
 
-# Sets `shown`, `data` and ZOOPIDFILE. `shown` is empty for an invalid configuration, which must not prevent a stop.
+# Sets `shown`, `data` and ZOOPIDFILE.
 find_on_host() {
     [ -f "$config" ] || fail "there is no $config. Create it, or name another with --config DIRECTORY or as the second argument"
     [ -r "$config" ] || fail "user $(id -u) cannot read $config. Run this as the server's user"
-    if shown=$(print_config 2>/dev/null); then
-        data=$(setting dataDir)
-    else
-        data=$(text_of "$config" | LC_ALL=C sed -n 's/[[:space:]]*$//; s/^[[:space:]]*dataDir[[:space:]]*[=:][[:space:]]*//p' | tail -n 1)
-        # The configuration may need properties that only the server's unit has.
-        shown=$("$program" serve "$data/with-jvm-flags.cfg" --print-config 2>/dev/null) || shown=
-    fi
+    show_addresses
+    data=$(setting dataDir)
     : "${ZOOPIDFILE:=$data/zookeeper_server.pid}"
     case $ZOOPIDFILE in /*) ;; *) ZOOPIDFILE=$PWD/$ZOOPIDFILE ;; esac
     export ZOOPIDFILE
@@ -186,10 +148,9 @@ recorded_server() (
     if [ ! -e "$its_file" ] || [ "$its_file" -ef "$ZOOPIDFILE" ]; then echo "$pid"; fi
 )
 
-# Sets `file` and `option`, the arguments of `ostler serve`.
+# Sets `option`, the last argument of `ostler serve`.
 prepare_on_host() {
     [ -z "$mistakes" ] || fail 'nothing was started'
-    if [ -n "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ]; then JVMFLAGS="-Dzookeeper.datadir.autocreate=false ${JVMFLAGS:-}"; fi
     find_on_host
     pid=$(recorded_server)
     if [ -n "$pid" ]; then
@@ -197,43 +158,36 @@ prepare_on_host() {
         trap - EXIT
         exit 1
     fi
-    if [ -z "$data" ]; then
-        "$program" serve "$config" --print-config >/dev/null
-        fail "$config has no dataDir: add a line dataDir=DIRECTORY"
-    fi
-    if [ ! -d "$data" ] && [ "$(setting datadir.autocreate)" = false ]; then
-        fail "there is no dataDir $data, and it is not created automatically. Mount or create it"
-    fi
-    mkdir -p "$data"
-    file=$(with_jvm_flags)
-    shown=$("$program" serve "$file" --print-config)
+    shown=$("$program" serve "$config" --print-config)
     old_log=$(setting ostler.takeOverLogDir)
     if takes_over; then option=--take-over-zookeeper; else option=; fi
 }
 
 serve_on_host() {
     prepare_on_host
-    exec "$program" serve "$file" $option
+    exec "$program" serve "$config" $option
 }
 
 start_on_host() {
     printf 'Starting zookeeper ... '
     trap 'echo FAILED TO START; exit 1' EXIT
     prepare_on_host
+    # The pid file would create it.
+    [ -d "$data" ] || [ "$(setting datadir.autocreate)" = true ] || fail "there is no dataDir $data, and datadir.autocreate is false. Mount it"
     # The directory of the packages is not for files that change.
     if [ "$installation" = /usr/share/ostler ]; then : "${ZOO_LOG_DIR:=$data}"; else : "${ZOO_LOG_DIR:=$installation/logs}"; fi
     output=$ZOO_LOG_DIR/zookeeper-${USER:-}-server-$(uname -n).out
     { mkdir -p "$ZOO_LOG_DIR" && true >>"$output"; } || fail "user $(id -u) cannot write to $output. Set ZOO_LOG_DIR to another directory"
     { mkdir -p "$(dirname "$ZOOPIDFILE")" && true >>"$ZOOPIDFILE"; } || fail "user $(id -u) cannot write to $ZOOPIDFILE. Set ZOOPIDFILE"
     earlier=$(wc -c <"$output")
-    nohup "$program" serve "$file" $option </dev/null >>"$output" 2>&1 &
+    nohup "$program" serve "$config" $option </dev/null >>"$output" 2>&1 &
     pid=$!
     printf %s "$pid" >"$ZOOPIDFILE"
     # Until it serves, but for 5 s at most, as with ostler.service: it may be loading its data, or waiting for the other servers.
     find_address
     deadline=$(($(date +%s) + 5))
     while sleep 1 && is_running "$pid" && [ "$(date +%s)" -lt "$deadline" ]; do
-        if [ -n "$port" ] && timeout 1 "$program" status --json "$(address)" >/dev/null 2>&1; then break; fi
+        if timeout 1 "$program" status --json "$(address)" >/dev/null 2>&1; then break; fi
     done
     if ! is_running "$pid"; then
         rm -f "$ZOOPIDFILE"
@@ -258,49 +212,44 @@ stop_on_host() {
 
 find_server() {
     "find_$place"
-    [ -n "$shown" ] || shown=$(print_config)
     find_address
+    # This says why there is none.
+    [ -n "$port" ] || "$program" serve "$config" --print-config >/dev/null
 }
 
 address() { case $host in *:*) echo "[$host]:$port" ;; *) echo "$host:$port" ;; esac; }
-
-not_serving() {
-    say "$*"
-    [ -n "$is_image" ] || echo 'Error contacting service. It is probably not running.'
-    exit 1
-}
 
 # Whether the server answers, as it also does while it waits for the others. Swarm publishes its name only after this check.
 alive() {
     find_server
     seconds=${ZOO_HC_TIMEOUT:-5}
-    if [ -n "$port" ]; then
+    if [ $port_name = clientPort ]; then
         # No list of words disables srvr.
         echo srvr | timeout "$seconds" nc -w "$seconds" "$host" "$port" | grep -q . || fail "no answer at $host, port $port"
     else
-        port=$(setting secureClientPort)
         nc -z -w "$seconds" "$host" "$port" || fail "no connection to $host, port $port"
     fi
 }
 
+# For a TLS port, the program uses the local socket. A user whom that does not admit needs a certificate, as for ZooKeeper.
 status() {
     find_server
-    if [ -n "$port" ]; then
-        if ! answer=$("$program" status --json "$(address)"); then
-            "$program" status "$(address)" >&2 || true
-            not_serving "the server at $(address) does not serve clients"
+    if ! answer=$(OSTLER_CLIENT_CONFIGURATION='' OSTLER_AUTH_FILE='' "$program" status --json "$(address)"); then
+        if [ $port_name = secureClientPort ]; then
+            OSTLER_CLIENT_JVMFLAGS="$(client_flags) -Dzookeeper.client.secure=true -Dzookeeper.sasl.client=false"
+            case $OSTLER_CLIENT_JVMFLAGS in *trustStore*) : "${OSTLER_CLIENT_CONFIGURATION:=/dev/null}" ;; esac
+            export OSTLER_CLIENT_JVMFLAGS OSTLER_CLIENT_CONFIGURATION
+            [ -n "$(setting secureClientPortAddress)" ] || host=localhost
         fi
-        mode=$(printf '%s' "$answer" | sed 's/.*"mode":"\([^"]*\)".*/\1/')
-    else
-        # Clients come with TLS alone. The admin server needs no certificate.
-        port=$(setting admin.serverPort)
-        if command -v wget >/dev/null; then set -- wget -q -O -; else set -- curl -f -s; fi
-        answer=$(no_proxy=127.0.0.1 timeout 5 "$@" "http://127.0.0.1:${port:-8080}$(setting admin.commandURL)/srvr") ||
-            not_serving "clientPort is not set, and $1 gets no answer from the admin server at port ${port:-8080}"
-        mode=$(printf '%s' "$answer" | tr -d ' \n' | sed -n 's/.*"server_state":"\([^"]*\)".*/\1/p')
-        [ -n "$mode" ] || not_serving 'the server does not serve clients'
+        if [ -z "${OSTLER_CLIENT_CONFIGURATION:-}" ] || ! answer=$("$program" status --json "$(address)" 2>/dev/null); then
+            "$program" status "$(address)" >&2 || true
+            say "the server at $(address) does not serve clients"
+            [ $port_name = clientPort ] || say "with TLS only, run this as the server's user, or name a client's stores in CLIENT_JVMFLAGS"
+            [ -n "$is_image" ] || echo 'Error contacting service. It is probably not running.'
+            exit 1
+        fi
     fi
-    echo "Mode: $mode"
+    printf '%s\n' "$answer" | sed 's/.*"mode":"\([^"]*\)".*/Mode: \1/'
 }
 
 if [ "${1:-}" = --config ]; then
@@ -309,7 +258,7 @@ if [ "${1:-}" = --config ]; then
     shift 2
 fi
 # On a host, these files may also say where the configuration, the output and the pid file are.
-[ -n "$is_image" ] || read_environment_files
+[ -n "$is_image" ] || read_flags
 if [ -n "$is_image" ]; then place=in_image; else place=on_host; fi
 if [ -n "${2:-}" ]; then ZOOCFG=$2; fi
 config=$(configuration)
@@ -324,11 +273,6 @@ restart)
     ;;
 status) status ;;
 alive) alive ;;
-# For zoo-cfg.sh.
-properties)
-    read_environment_files
-    settings_of_flags "$(jvm_flags)"
-    ;;
 version) exec "$program" --version ;;
 *)
     sed -n '4s/^# *//p' "$0" >&2

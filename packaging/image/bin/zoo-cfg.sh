@@ -28,7 +28,7 @@ is_as_made() {
 
 existing=$ZOOCFGDIR/zoo.cfg
 if [ -f "$existing" ] && ! is_as_made "$existing"; then
-    for_others='^ZOO_(MY_ID|SERVER_ID|(CONF|DATA|DATA_LOG|LOG)_DIR|LOG_LEVEL|LOG4J_PROP|HC_TIMEOUT|IGNORE)$'
+    for_others='^ZOO_(MY_ID|SERVER_ID|(CONF|DATA|DATA_LOG|LOG)_DIR|LOG_LEVEL|LOG4J_PROP|HC_TIMEOUT|IGNORE|DATADIR_AUTOCREATE_DISABLE)$'
     without_effect=$(printf '%s\n' "$given" | grep -vE "$for_others" || true)
     [ -z "$without_effect" ] || say "$existing decides. Without effect:" $without_effect
     return
@@ -124,14 +124,15 @@ set +f
 
 has() { grep -q "^$1=" "$new"; }
 
+flags=$(read_environment_files >/dev/null 2>&1 && server_flags)
+
 has dataDir || put ZOO_DATA_DIR dataDir "$ZOO_DATA_DIR"
 data=$(sed -n 's/^dataDir=//p' "$new" | tail -n 1)
 if ! has dataLogDir && [ "$(log_directory "$data" "$ZOO_DATA_LOG_DIR")" != "$data" ]; then
     put ZOO_DATA_LOG_DIR dataLogDir "$ZOO_DATA_LOG_DIR"
 fi
 # Files for ZooKeeper 3.4, which had no list, probe with ruok. A list among the options of the JVM must not be overridden.
-if ! has '\(zookeeper\.\)\{0,1\}4lw.commands.whitelist' &&
-    ! { jvm_flags; text_of "$ZOOCFGDIR/java.env"; text_of "$ZOOCFGDIR/zookeeper-env.sh"; } 2>/dev/null | grep -q 4lw.commands.whitelist; then
+if ! has '\(zookeeper\.\)\{0,1\}4lw.commands.whitelist' && ! printf '%s\n' "$flags" | grep -q 4lw.commands.whitelist; then
     put 'the default of this image' 4lw.commands.whitelist "srvr, ruok$(! is_for_bitnami || echo ', mntr')"
 fi
 has tickTime || put ZOO_TICK_TIME tickTime 2000
@@ -168,7 +169,7 @@ set +f
 servers=$(grep -c '^server\.' "$new" || true)
 if [ "$servers" -gt 1 ] && [ -z "$number_given" ]; then say "ZOO_MY_ID is not set: this is server 1 of $servers"; fi
 # The name of a new pod may come late, and the server then waits for it.
-case "$servers $(jvm_flags)" in
+case "$servers $flags" in
 [01]\ * | *electionPortBindRetry*) ;;
 *) has electionPortBindRetry || put 'the default of this image' electionPortBindRetry 0 ;;
 esac
@@ -184,31 +185,29 @@ esac
 
 # ---- The server reads it, and says what it does not understand.
 
-# A setting may need one of the JVM's properties, as authProvider.1 needs the JAAS file. The file's own settings win.
-checked=$new.checked
-cp "$new" "$checked"
-zkServer.sh properties 2>/dev/null | while IFS= read -r property; do
-    key=${property%%=*}
-    has "$key" || has "${key#zookeeper.}" || printf '# JVMFLAGS\n%s\n' "$property" >>"$checked"
-done
-if ! problems=$(ostler serve "$checked" --id "$id" --print-config 2>&1 >/dev/null); then
+# A setting may need one of the JVM's properties, as authProvider.1 needs the JAAS file.
+if ! problems=$(OSTLER_SERVER_JVMFLAGS=$flags ostler serve "$new" --id "$id" --print-config 2>&1 >/dev/null); then
     mistakes=1
-    printf '%s\n' "$problems" | awk -v place="$checked:" '
+    printf '%s\n' "$problems" | awk -v place="$new:" '
         FNR == NR {above[FNR + 1] = substr($0, 3); next}
         /^ostler: .*: [0-9]+ problems?$/ {next}
         (at = index($0, place)) && match(rest = substr($0, at + length(place)), /^[0-9]+: /) {
             $0 = above[substr(rest, 1, RLENGTH - 2) + 0] ": " substr(rest, RLENGTH + 1)
         }
         {print "  " $0}
-    ' "$checked" - >&2
+    ' "$new" - >&2
 fi
-rm -f "$checked"
 [ -z "$mistakes" ] || fail "the container's variables cannot be used, and nothing was started"
 
 {
     echo "$made_by: $(sha256sum <"$new" | cut -c 1-16)"
     cat "$new"
 } >"$new.whole"
+# With a read-only root, the file outlives the container, so the variables must go on deciding.
+if [ -f "$directory/zoo.cfg" ] && ! is_as_made "$directory/zoo.cfg"; then
+    mv "$directory/zoo.cfg" "$directory/zoo.cfg.edited"
+    say "$directory/zoo.cfg was changed, and is made again. The changed file is zoo.cfg.edited; to use it, mount it at $existing"
+fi
 mv "$new.whole" "$directory/zoo.cfg"
 rm -f "$new"
 umask "$umask_before"

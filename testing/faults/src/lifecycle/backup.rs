@@ -42,10 +42,11 @@ impl Operator {
         Ok(true)
     }
 
-    /// Runs the command on a stopped server.
+    /// Runs the command on a stopped server. The faults wait for it, so that they overlap the start.
     pub fn make_cluster(&mut self, source: Source, id: u8) -> Result<()> {
         self.site.install(id, Release::Current);
         let data = self.site.host(id).server.data().display().to_string();
+        self.site.faults.is_frozen = true;
         let output = match source {
             Source::Restore => {
                 self.move_data_aside(id)?;
@@ -54,6 +55,7 @@ impl Operator {
             }
             Source::Recover => self.site.run(&["recover", &data, "--new-cluster", "--yes-i-know"])?,
         };
+        self.site.faults.is_frozen = false;
         if output.succeeded {
             Ok(())
         } else {
@@ -122,9 +124,7 @@ impl Operator {
         self.uses_reconfig |= is_documented;
         self.intend(self.members.clone());
         self.configure_all()?;
-        if is_documented {
-            self.site.restart(on[0], |_| Ok(()))?;
-        }
+        self.start_copies(&on[..1])?;
         self.site.start(&self.members.ids())?;
         if !is_documented {
             on.iter().try_for_each(|&id| self.await_verdict(id))?;

@@ -32,7 +32,7 @@ pub const CASES: &[(&str, &str)] = &[
     ("take-over", "install zookeeper; form 1,2,3; settle; take-over"),
     ("export-from-hung-leader", "form 1,2,3; settle; fault leader stalled-disk:for=1s; export"),
     ("copy-in-a-lab", "with reconfig; form 1,2,3; lab 3 copy 3; fault 3 down:for=6s"),
-    ("clone", "form 1,2,3; settle; move-leader 1; clone 3; partition 1,3 for 8s"),
+    ("clone", "form 1,2,3; settle; move-leader 1; clone 3; partition 1,3 for 12s"),
     ("restore-on-all", "with reconfig; form 1,2,3; backup; restore 1,2,3; partition 3 for 8s"),
     ("recover-beside", "with reconfig; form 1,2,3; recover 3 beside 1,2; partition 3 for 4s; reboot 3"),
     ("old-host-boots", "with reconfig; form 1,2,3; settle; move-leader 1; move 3; partition 2,3 for 10s"),

@@ -75,11 +75,13 @@ impl Operator {
         }
         self.remove_copies()?;
         self.settle_if_needed()?;
-        for &id in on {
-            if source != Some(Source::Restore) {
-                self.copy_to_spare(id)?;
-            }
-            source.into_iter().try_for_each(|source| self.make_cluster(source, spare(id)))?;
+        if source != Some(Source::Restore) {
+            // Disks from different times are old copies, and a majority of those loses writes on ZooKeeper too.
+            on.iter().for_each(|&id| self.site.host_mut(id).freeze());
+            on.iter().try_for_each(|&id| self.copy_to_spare(id))?;
+        }
+        if let Some(source) = source {
+            on.iter().try_for_each(|&id| self.make_cluster(source, spare(id)))?;
         }
         let must_serve = match source {
             Some(Source::Restore) => true,
@@ -141,6 +143,7 @@ impl Operator {
         }
     }
 
+    /// Starts servers, and gives them the time to contact others.
     pub fn start_copies(&mut self, ids: &[u8]) -> Result<()> {
         self.site.start(ids)?;
         self.site.await_start(ids)?;

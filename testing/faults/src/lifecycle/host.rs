@@ -80,6 +80,11 @@ impl Host {
         four_letter(self.server.address, word, ANSWER_TIMEOUT).unwrap_or_default()
     }
 
+    pub fn has_loaded(&self) -> bool {
+        let answer = self.ask("srvr");
+        !answer.is_empty() && !answer.contains("loading its data")
+    }
+
     pub fn serves(&self) -> bool {
         self.ask("srvr").contains("Mode: ")
     }
@@ -105,14 +110,18 @@ impl Host {
         answer.lines().any(is_leader_mode).then_some(u64::from_str_radix(zxid, 16).ok()? >> 32)
     }
 
-    /// Copies its `dataDir` as a snapshot of the volume would, also while the server runs.
+    /// Copies its `dataDir` as a snapshot of the volume would. The server stays paused until it is next supervised.
     pub fn copy_disk(&mut self, to: &Path) -> Result<()> {
-        self.server.pause();
+        self.freeze();
         // A rename that was in progress can make the first attempt fail.
         let copy = || replace_directory(&self.server.data(), to);
-        let copied = copy().or_else(|_| copy());
-        self.server.resume();
-        copied
+        copy().or_else(|_| copy())
+    }
+
+    pub fn freeze(&mut self) {
+        if self.server.runs() {
+            self.server.pause();
+        }
     }
 
     /// Removes the contents of `dataDir` except `myid`.

@@ -207,7 +207,8 @@ impl Generator {
                     self.push(format!("partition {one} for 6s"));
                 }
                 self.push(format!("{source} {}", list(some)));
-                self.aftermath(vec![one], one);
+                let last = some[some.len() - 1];
+                self.aftermath(vec![last], last);
             }
             _ => {
                 let source = self.source();
@@ -236,8 +237,8 @@ impl Generator {
         }
         side.sort_unstable();
         side.dedup();
-        // The long ones outlast the servers' timeouts of 5 s.
-        let lasts = self.pick([3_000, 8_000, 8_000]);
+        // The long ones outlast the servers' timeouts of 5 s, and an election after them.
+        let lasts = self.pick([3_000, 8_000, 12_000]);
         self.push(format!("partition {} for {lasts}ms", list(&side)));
         let (copy, member) = (copy.to_string(), self.pick(self.members.ids()).to_string());
         let victim = self.pick([&copy, &copy, &member, "all"]);

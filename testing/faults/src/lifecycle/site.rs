@@ -190,11 +190,10 @@ impl Site {
         self.tick()
     }
 
-    /// Waits until each of these servers answers, has refused its data, or has a fault.
+    /// Waits until each of these servers has loaded or refused its data, or has a fault.
     pub fn await_start(&mut self, ids: &[u8]) -> Result<()> {
-        let is_done = |host: &Host| {
-            host.has_refused_data || host.applied != State::default() || !host.ask("srvr").is_empty()
-        };
+        let is_done =
+            |host: &Host| host.has_refused_data || host.applied != State::default() || host.has_loaded();
         self.wait(TIMEOUT, QUERY_INTERVAL, |site| ids.iter().all(|&id| is_done(site.host(id)))).map(drop)
     }
 

@@ -160,6 +160,20 @@ class Operator:
         self.restore("backup.snap", {})
         self.check_data("v1")
 
+    def make_a_staging_copy(self) -> None:
+        staging = self.spare
+        staging.run(self.blocks("deploy", "1. Install")[0].line("apt install"))
+        staging.wait_for("ostler status")
+        save, restore = self.blocks("backup", "Make a staging copy")
+        # The second round refreshes the copy.
+        for _ in range(2):
+            self.first.run(fill(save.text(), {"staging1": staging.name}))
+            staging.run(restore.text())
+            assert staging.wait_for("ostler shell get /app/config").strip() == "v1"
+            staging.run("ostler shell delete /app/config")
+            self.check_data("v1")
+        staging.run(f"dpkg --purge ostler; rm -rf {DATA}")
+
     def add_a_member(self) -> None:
         new = self.spare
         self.workstation.run(fill(self.blocks("security", "Add and renew certificates")[0].text(), {"10.0.0.4": new.name}))
@@ -245,15 +259,13 @@ class Operator:
         self.check_health()
 
     def restore(self, source: str, values: dict[str, str]) -> None:
-        stop, restore, start, add = self.blocks("backup", "Restore an ensemble")
+        stop, restore, start = self.blocks("backup", "Restore an ensemble")
         for host in self.servers:
             host.run(stop.text())
         self.first.run(fill(restore.line(source), values))
         for host in self.servers:
             host.run(start.text())
-            # Unlike systemd, the stand-in does not wait for the server.
-            self.first.wait_for("ostler config")
-        self.first.run(fill(add.text(), ONLY_TLS))
+        self.check_health()
         for host in self.servers:
             host.run(f"rm -r {DATA}/before-restore")
 
@@ -345,6 +357,7 @@ STEPS: list[Callable[[Operator], None]] = [
     Operator.restore_an_earlier_state,
     Operator.restore_the_newest_state,
     Operator.restore_a_snapshot,
+    Operator.make_a_staging_copy,
     Operator.add_a_member,
     Operator.downgrade_and_upgrade_the_secured_ensemble,
     Operator.deploy_the_earlier_release,

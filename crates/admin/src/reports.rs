@@ -152,7 +152,7 @@ impl Reporter {
             metrics.trouble().map(|trouble| trouble.to_string()).filter(|trouble| *trouble != reason);
         trouble
             .into_iter()
-            .chain(metrics.lines_notice())
+            .chain(metrics.lines_notice().filter(|notice| *notice != reason))
             .fold(reason, |all, note| format!("{all}. Also, {note}"))
     }
 

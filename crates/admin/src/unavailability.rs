@@ -22,6 +22,8 @@ struct Faults {
     full_log: Option<Trouble>,
     blocking_disks: Option<String>,
     delay: Option<String>,
+    /// The likely cause of `missing`.
+    isolation: Option<String>,
 }
 
 impl Unavailability {
@@ -30,6 +32,7 @@ impl Unavailability {
         let (metrics, status) = (&server.metrics, server.metrics.status());
         let faults = Faults {
             missing: MissingVoters::of(server),
+            isolation: server.resources.faults().isolation(),
             full_log: metrics.full_log(),
             blocking_disks: metrics.blocking_disks(),
             delay: metrics.contact_delay(status.leader.is_some()),
@@ -53,7 +56,7 @@ impl Unavailability {
         } else if let Some(expansion) = &status.expansion {
             (expansion.describe(true), expansion.describe(false))
         } else if let Some(missing) = &faults.missing {
-            (missing.reason(), missing.anonymous_reason())
+            (faults.isolation.clone().unwrap_or_else(|| missing.reason()), missing.anonymous_reason())
         } else if let Some(trouble) = faults.full_log {
             (trouble.to_string(), "its log cannot grow".to_owned())
         } else if let Some(disks) = &faults.blocking_disks {

@@ -4,13 +4,15 @@
 use std::path::Path;
 
 use ostler_config::DataConfig;
-use ostler_node::{DataDirState, DataPaths, PriorData, SetAside, StartupHooks, StartupState, Uninitialized};
+use ostler_node::{
+    DataDirState, DataError, DataPaths, PriorData, SetAside, StartupHooks, StartupState, Uninitialized,
+};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
 use ostler_storage::{DataDir, FileLock, Identity};
 use ostler_tree::State;
-use ostler_types::ServerId;
+use ostler_types::{NodeId, ServerId};
 
 use crate::offline::zookeeper::FENCE;
 use crate::offline::{NewDataError, new_data};
@@ -57,6 +59,23 @@ impl<'a> Member<'a> {
     /// Inspects the data directories and recovers any usable data.
     pub fn start(&mut self) -> Result<StartupState<Recovered>, RecoveryError> {
         recovery::data_paths(self.config).start(self)
+    }
+
+    /// Replaces a restored backup with the empty data of a node that has joined a cluster.
+    pub fn replace_backup(
+        &mut self,
+        restored: Recovered,
+        identity: Identity,
+    ) -> Result<Recovered, RecoveryError> {
+        recovery::data_paths(self.config)
+            .discard(restored.data.data_dir.snapshot_dir(), NodeId(identity.node_id))?;
+        drop(restored);
+        match self.start()? {
+            StartupState::Uninitialized(unborn) => self.initialize(unborn, identity, None),
+            StartupState::Data(_) => {
+                Err(DataError::Inconsistent("the data was replaced during the start".to_owned()).into())
+            }
+        }
     }
 
     /// Initializes the data of a node that has bootstrapped a cluster with `state`, or has joined one.

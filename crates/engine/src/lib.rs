@@ -27,6 +27,7 @@ mod evidence;
 mod expiry;
 mod frontend;
 mod group_commit;
+pub mod identity;
 mod inbox;
 mod leader;
 mod lease;

@@ -1,12 +1,15 @@
 //! Decides what becomes of the data of a single server whose `server.N` lines list other voters (decision 26).
 
 use ostler_storage::{Origin, SUBDIRECTORY};
+use ostler_types::Zxid;
 
-use crate::{DataError, DataPaths, Recovered};
+use crate::{DataError, DataPaths, Recovered, files};
 
 /// Marks data that has served as the only member although its lines listed other voters. It is in the snapshot directory, so that
 /// it leaves with the data.
 pub(crate) const ONLY_MEMBER_FILE: &str = "only-member";
+/// Marks data that was restored from a backup, and holds the backup's last zxid. It is in the same directory.
+pub(crate) const RESTORED_FILE: &str = "restored";
 
 impl Recovered {
     /// Whether this is the data of a single server that no client has written to. Such a server can start again as an empty one.
@@ -27,7 +30,7 @@ impl Recovered {
 }
 
 impl DataPaths {
-    /// Returns whether an operator has made this server the only member: with a new cluster, or by removing the others. A start
+    /// Returns whether an operator has made this server the only member: by an import or a recovery, or by removing the others. A start
     /// that does not allow for other voters, or for `reconfig` to add them, revokes that.
     ///
     /// # Errors
@@ -37,7 +40,27 @@ impl DataPaths {
         if is_marked && !may_add_voters {
             self.set_marker(&only_member_file(), false)?;
         }
-        Ok(may_add_voters && (is_marked || data.is_initial()))
+        Ok(may_add_voters && (is_marked || data.is_initial() && self.unused_backup(data)?.is_none()))
+    }
+
+    /// Returns the last zxid of the backup that `data` was restored from, if no server has run with it. Other servers may have been
+    /// restored too.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn unused_backup(&self, data: &Recovered) -> Result<Option<Zxid>, DataError> {
+        if !data.is_initial() || data.has_others()? {
+            return Ok(None);
+        }
+        let text = files::read(&*self.disk, &self.data_dir.join(SUBDIRECTORY).join(RESTORED_FILE))?;
+        Ok(text.map(|text| Zxid(i64::from_str_radix(text.trim(), 16).unwrap_or(0))))
+    }
+
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn mark_restored(&self, backup: Zxid) -> Result<(), DataError> {
+        let file = self.data_dir.join(SUBDIRECTORY).join(RESTORED_FILE);
+        Ok(files::write(&*self.disk, &file, &format!("{:x}\n", backup.0))?)
     }
 
     pub(crate) fn mark_only_member(&self) -> Result<(), DataError> {

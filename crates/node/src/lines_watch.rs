@@ -1,6 +1,7 @@
 //! Compares this server's `server.N` lines with the membership, announces them if they were edited, and tells the operator while
-//! they differ (decision 23).
+//! they differ (decision 23). Also keeps the core's conflicts with the listed servers on disk (decision 28).
 
+use ostler_engine::identity::Conflicts;
 use ostler_engine::{Core, SharedState};
 use ostler_tree::{LinesDifference, Membership, ServerLines};
 use ostler_types::time::{Millis, MonoTime};
@@ -21,12 +22,18 @@ pub struct LinesSettings {
     pub follows_edits: bool,
     /// A rollback to ZooKeeper needs the members that it had.
     pub is_migration_trial: bool,
+    /// Whether the server has joined a cluster, and has none of its data yet.
+    pub is_empty: bool,
 }
 
 pub struct LinesWatch {
     settings: LinesSettings,
     /// The lines before an edit that the membership has not followed yet.
     before_edit: Option<ServerLines>,
+    /// Whether the membership has not had the servers of the lines since this disk joined.
+    is_new_disk: bool,
+    /// The conflicts on disk.
+    conflicts: Conflicts,
     is_prospective: bool,
     was_only_member: bool,
     started: MonoTime,
@@ -35,7 +42,7 @@ pub struct LinesWatch {
     notice: Option<String>,
 }
 
-/// A change to the files in `dataDir`. Each occurs at most once in a process, so they need no order.
+/// A change to the files in `dataDir`. They must be written in order.
 #[derive(Debug, PartialEq, Eq)]
 pub enum LinesRecord {
     /// The membership has followed the edit to these lines.
@@ -44,6 +51,7 @@ pub enum LinesRecord {
     Member,
     /// This server serves as the only member, although its lines list others.
     OnlyMember,
+    Conflicts(Conflicts),
 }
 
 /// Everything on which the result of a comparison depends.
@@ -60,17 +68,25 @@ struct Inputs {
 
 impl LinesWatch {
     /// Reads and updates the records in `dataDir`. Without them a server follows no edit, which is no reason to stop, so errors go
-    /// to `on_error`.
+    /// to `on_error`. Passes the stored conflicts to the core, which must not have run yet.
     pub fn open(
         settings: LinesSettings,
+        core: &mut Core,
         paths: &DataPaths,
         on_error: &mut dyn FnMut(DataError),
         now: MonoTime,
     ) -> LinesWatch {
+        let conflicts = paths.conflicts().map_err(&mut *on_error).unwrap_or_default();
+        conflicts.iter().for_each(|(&server, &conflict)| core.record_conflict(server, conflict, now));
+        let is_new_disk = settings.follows_edits
+            && paths.begin_joined(&settings.lines, settings.is_empty).map_err(&mut *on_error) == Ok(true);
         let before_edit = paths.begin_lines(&settings.lines, settings.follows_edits).map_err(&mut *on_error);
+        let before_edit = before_edit.ok().flatten();
         LinesWatch {
             settings,
-            before_edit: before_edit.ok().flatten(),
+            is_new_disk: is_new_disk && before_edit.is_none(),
+            before_edit,
+            conflicts,
             is_prospective: paths.is_prospective().map_err(on_error) == Ok(true),
             was_only_member: false,
             started: now,
@@ -80,18 +96,24 @@ impl LinesWatch {
         }
     }
 
-    pub fn is_due(&self, now: MonoTime) -> bool {
-        now >= self.next_check
+    pub fn is_due(&self, core: &Core, now: MonoTime) -> bool {
+        now >= self.next_check || self.conflicts != *core.conflicts()
     }
 
     /// Compares the lines with the membership, and repeats the announcements. Returns the records that the caller must write.
     pub fn check(&mut self, core: &mut Core, state: &SharedState, now: MonoTime) -> Vec<LinesRecord> {
         self.next_check = now + CHECK_INTERVAL_MS;
-        let records = self.compare(state.read().membership(), core.is_serving(), now);
-        let LinesSettings { server, lines, follows_edits, is_migration_trial } = &self.settings;
+        let mut records = self.compare(state.read().membership(), core.is_serving(), now);
+        if self.conflicts != *core.conflicts() {
+            self.conflicts.clone_from(core.conflicts());
+            records.push(LinesRecord::Conflicts(self.conflicts.clone()));
+        }
+        let is_edited =
+            self.before_edit.is_some() || self.is_new_disk && self.compared.is_some_and(|it| it.is_final);
+        let LinesSettings { server, lines, follows_edits, is_migration_trial, .. } = &self.settings;
         if *follows_edits
             && !is_migration_trial
-            && (self.before_edit.is_some() || core.is_edit_of_another_voter(*server, lines, now))
+            && (is_edited || core.is_edit_of_another_voter(*server, lines, now))
         {
             core.announce_edited_lines(lines, now);
         }
@@ -128,6 +150,13 @@ impl LinesWatch {
         if self.before_edit.take_if(|before| members.has_followed(*server, before, lines)).is_some() {
             records.push(LinesRecord::Followed(lines.clone()));
         }
+        // Another address may be only another name for the same host.
+        if self.is_new_disk
+            && matches!(members.difference(*server, lines), None | Some(LinesDifference::Address(_)))
+        {
+            self.is_new_disk = false;
+            records.push(LinesRecord::Followed(lines.clone()));
+        }
         if self.is_prospective && members.lines().contains_key(server) {
             self.is_prospective = false;
             records.push(LinesRecord::Member);
@@ -140,7 +169,7 @@ impl LinesWatch {
     }
 
     fn describe(&self, members: &Membership) -> Option<String> {
-        let LinesSettings { server, ref lines, follows_edits, is_migration_trial } = self.settings;
+        let LinesSettings { server, ref lines, follows_edits, is_migration_trial, .. } = self.settings;
         if self.is_prospective && !members.lines().contains_key(&server) {
             let remedy = if follows_edits {
                 "add its server.N line on the members and restart them in turn"
@@ -159,7 +188,7 @@ impl LinesWatch {
         let (voters, needed) = (members.voters.len(), members.voters.len() / 2 + 1);
         let remedy = if is_migration_trial {
             "edits take effect only at a restart after the migration trial".to_owned()
-        } else if self.before_edit.is_some() {
+        } else if self.before_edit.is_some() || self.is_new_disk {
             format!("they take effect once {needed} of the {voters} voters run with the same edited lines")
         } else {
             format!(
@@ -185,6 +214,7 @@ impl LinesRecord {
             LinesRecord::Followed(lines) => paths.record_lines(lines),
             LinesRecord::Member => paths.set_prospective(false),
             LinesRecord::OnlyMember => paths.mark_only_member(),
+            LinesRecord::Conflicts(conflicts) => paths.store_conflicts(conflicts),
         }
     }
 }

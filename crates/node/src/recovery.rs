@@ -148,6 +148,12 @@ impl Recovered {
         Ok(nodes.iter().any(|&node| node != NodeId(self.identity.node_id)))
     }
 
+    /// Whether this node is the only voter, with no change of the nodes left to apply.
+    pub fn is_sole_voter(&self) -> bool {
+        self.membership(true).voters == [NodeId(self.identity.node_id)]
+            && self.log_tail.entries.iter().all(|entry| entry.kind != EntryKind::Membership)
+    }
+
     /// Checks that the data does not belong to another member. Two processes with the same node id would vote twice.
     ///
     /// # Errors

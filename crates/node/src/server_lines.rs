@@ -11,6 +11,8 @@ use crate::{DataError, DataPaths, files};
 pub const SERVER_LINES_FILE: &str = "ostler-server-lines";
 /// Line of that file that marks an edit which the membership has not followed yet. Release 0.4 ignores it.
 const EDITED_LINE: &str = "# edited";
+/// Line of that file that marks the lines with which a new disk has joined, until the membership has the same servers.
+const JOINED_LINE: &str = "# joined";
 /// Marks a server that has joined an ensemble without being a member.
 const PROSPECTIVE_FILE: &str = "ostler-prospective";
 
@@ -39,6 +41,15 @@ impl DataPaths {
                 Ok(Some(recorded))
             }
             _ => self.record_lines(lines).map(|()| None),
+        }
+    }
+
+    /// Returns whether the lines are those of a new disk, which cannot tell if they were edited. Call before
+    /// [`begin_lines`](Self::begin_lines).
+    pub(crate) fn begin_joined(&self, lines: &ServerLines, is_empty: bool) -> Result<bool, DataError> {
+        match files::read(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE))? {
+            None if is_empty => self.write_record(lines, &format!("{JOINED_LINE}\n")).map(|()| true),
+            text => Ok(text.is_some_and(|text| text.lines().any(|line| line == JOINED_LINE))),
         }
     }
 

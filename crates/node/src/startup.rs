@@ -15,8 +15,9 @@ use ostler_storage::{
 use ostler_tree::State;
 use ostler_types::NodeId;
 
+use crate::conflicts::CONFLICTS_FILE;
 use crate::files;
-use crate::former_standalone::ONLY_MEMBER_FILE;
+use crate::former_standalone::{ONLY_MEMBER_FILE, RESTORED_FILE};
 use crate::{DataError, LostData, NEW_ENSEMBLE_FILE, PriorData, SetAside, write_initial_state};
 
 /// Marker file of an uninitialized directory.
@@ -164,10 +165,8 @@ impl DataPaths {
         let snapshot_dir = data_dir.snapshot_dir().to_owned();
         match hooks.read(data_dir, fresh) {
             Ok(data) if lost.is_none() && hooks.must_discard(&data) => {
-                // A new node id, because hosts that were cloned from one image share the old one. The data remains valid
-                // until its identity is removed, and from then on counts as the leftover of an interrupted bootstrap.
-                self.write_uninitialized_marker(&snapshot_dir, NodeId(fresh.node_id))?;
-                files::remove(&*self.disk, &snapshot_dir.join(IDENTITY_FILE)).map_err(DataError::from)?;
+                // A new node id, because hosts that were cloned from one image share the old one.
+                self.discard(&snapshot_dir, NodeId(fresh.node_id))?;
                 drop(data);
                 self.start(hooks)
             }
@@ -180,6 +179,16 @@ impl DataPaths {
                 Ok(StartupState::Uninitialized(rejoining(lost, Some(hooks.open(self, true)?))))
             }
         }
+    }
+
+    /// Makes the next [`start`](Self::start) remove the data, and continue as the uninitialized `node`. The data remains valid until
+    /// its identity is removed, and from then on counts as the leftover of an interrupted bootstrap.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn discard(&self, snapshot_dir: &Path, node: NodeId) -> Result<(), DataError> {
+        self.write_uninitialized_marker(snapshot_dir, node)?;
+        Ok(files::remove(&*self.disk, &snapshot_dir.join(IDENTITY_FILE))?)
     }
 
     fn lost<H: StartupHooks>(&self, hooks: &mut H) -> Result<Option<LostData>, DataError> {
@@ -258,7 +267,8 @@ impl DataPaths {
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_leftover = |name: &String| {
-                [IDENTITY_FILE, SECRET_FILE, ONLY_MEMBER_FILE].contains(&name.as_str())
+                [IDENTITY_FILE, SECRET_FILE, ONLY_MEMBER_FILE, RESTORED_FILE, CONFLICTS_FILE]
+                    .contains(&name.as_str())
                     || [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };
             for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_leftover(name)) {

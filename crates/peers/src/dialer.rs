@@ -194,11 +194,14 @@ impl Dialer {
                 return Attempt::Failed;
             }
         };
+        self.shared.locate(&connection.hello.from);
         self.shared.learn_name_default(&connection.hello, is_trusted);
         let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if unborn || connection.hello.from.cluster_id.is_none() {
             self.log_success(connection.route);
             let OutboundConnection { hello, standing, .. } = connection;
+            // The address may have gone to another ensemble. If the peer's file does lead here, it dials this server.
+            let is_trusted = is_trusted && !self.shared.membership.is_stranger(&hello, self.server_id);
             self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });
             return Attempt::HandshakeOnly;
         }
@@ -361,12 +364,20 @@ impl Dialer {
         self.contact.set(Contact::of(dialed));
         match dialed {
             Ok(_) | Err(DialError::SecretSent { .. }) => self.shared.offers.forget(self.server_id),
-            Err(error) if error.is_unreachable() => self.shared.offers.dial_failed(self.server_id),
+            Err(error) if error.is_unreachable() => {
+                let target = self.target.borrow();
+                let addresses = target.addresses.iter().flat_map(|name| self.shared.resolver.last(name));
+                self.shared.offers.dial_failed(self.server_id, addresses.collect());
+            }
             // A refusal has no proof, so it counts only at the server's address, not on an offered connection.
             Err(DialError::RefusedByThem { refusal, .. })
-                if matches!(refusal.code, RefusalCode::OtherCluster | RefusalCode::Copied) =>
+                if matches!(
+                    refusal.code,
+                    RefusalCode::OtherCluster | RefusalCode::LeaderlessCluster | RefusalCode::Copied
+                ) =>
             {
-                self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id });
+                let has_leader = refusal.code != RefusalCode::LeaderlessCluster;
+                self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id, has_leader });
             }
             Err(_) => {}
         }

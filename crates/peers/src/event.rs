@@ -41,15 +41,21 @@ pub enum PeerEvent {
         hello: Hello,
         /// This server's membership status as seen by the peer; `None` if the peer dialed.
         standing: Option<PeerStatus>,
-        /// False if this server requires a proof and received none. The Hello must then not be trusted.
+        /// False if this server requires a proof and received none, or the peer may not be the server that it claims to be.
+        /// The Hello must then not be trusted.
         is_trusted: bool,
     },
     /// A server of another cluster connected and was refused. Repeats with each attempt.
     Elsewhere { server_id: ServerId, cluster_id: u64 },
     /// The server at the address of `server_id` belongs to another cluster, or runs with a copy of this server's data. Repeats with
     /// each attempt to dial it.
-    OtherCluster { server_id: ServerId },
-    /// A peer cannot dial this server, which therefore cannot receive the secret. Repeats twice a second.
+    OtherCluster { server_id: ServerId, has_leader: bool },
+    /// This server has refused a process that is not at the address of the server that it claims to be. Repeats twice a second.
+    Misplaced {
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// A peer cannot dial this server, and refuses the connections that it offers. Repeats twice a second.
     Unreachable {
         /// The cause and the remedy.
         reason: String,

@@ -115,6 +115,12 @@ impl Dialers {
         let mut before = std::mem::take(&mut self.running);
         for target in targets.into_iter().filter(|target| target.server_id != me) {
             match before.remove(&target.server_id) {
+                Some(dialing) if self.has_left_host(&dialing.target.borrow(), &target) => {
+                    dialing.task.abort();
+                    self.forget(target.server_id);
+                    self.shared.connected.borrow_mut().keep(|server| server != target.server_id);
+                    self.dial(target);
+                }
                 // Keep the existing link: it still works, and all servers may change address at once.
                 Some(dialing) => {
                     let server_id = target.server_id;
@@ -128,10 +134,23 @@ impl Dialers {
         }
         for (server_id, dialing) in before {
             dialing.task.abort();
-            self.shared.dialer_wakers.borrow_mut().remove(&server_id);
-            self.shared.offers.forget(server_id);
-            self.shared.links.set_one_way(server_id, false);
+            self.forget(server_id);
         }
+    }
+
+    /// Whether a server may be linked at a host that is no longer its own. A copy may have taken its place at the new one.
+    fn has_left_host(&self, before: &PeerTarget, now: &PeerTarget) -> bool {
+        let linked = self.shared.links.linked.lock().get(&now.server_id).map(|linked| linked.address.ip());
+        let mut current = now.addresses.iter().flat_map(|name| self.shared.resolver.last(name));
+        before.addresses.iter().any(|old| now.addresses.iter().all(|new| new.host != old.host))
+            && !current.any(|address| Some(address.ip()) == linked)
+    }
+
+    fn forget(&self, server_id: ServerId) {
+        self.shared.dialer_wakers.borrow_mut().remove(&server_id);
+        self.shared.offers.forget(server_id);
+        self.shared.located.forget(server_id);
+        self.shared.links.set_one_way(server_id, false);
     }
 
     fn restart(&mut self) {

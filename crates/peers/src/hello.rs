@@ -14,6 +14,8 @@ use ostler_types::ServerId;
 pub(crate) const MAGIC: &[u8; 8] = b"OSTLRPER";
 /// The peer protocol of this release.
 pub const PROTOCOL: Versions = Versions { oldest: 1, newest: ostler_engine::PEER_VERSION };
+/// First protocol version of the servers that follow decision 28.
+pub const IDENTITY_VERSION: u16 = 10;
 /// The longest first frame, in bytes.
 pub(crate) const MAX_GREETING_BYTES: usize = 64 << 10;
 /// The longest list of members in a Hello, in bytes. 254 servers with long names need half of it.
@@ -129,7 +131,7 @@ pub enum RefusalCode {
     Copied,
     /// Two servers have the same server id.
     SameServerId,
-    /// A reason given by the caller, such as a log that has lost entries.
+    /// One server has an old copy of its data.
     Data,
     /// A snapshot transfer or request involves an uninitialized server.
     Uninitialized,
@@ -137,8 +139,10 @@ pub enum RefusalCode {
     Unproven,
     /// The connection should be encrypted, or has the certificate of another server.
     Tls,
-    /// A server lacks the secret, and cannot be dialed to receive it.
+    /// A server is not found at its address, and may not use an offered connection.
     Unreachable,
+    /// As [`OtherCluster`](Self::OtherCluster), from a server that knows no leader.
+    LeaderlessCluster,
     /// A code that this release does not know.
     Other(u8),
 }
@@ -198,6 +202,7 @@ impl RefusalCode {
             RefusalCode::Unproven => 12,
             RefusalCode::Tls => 13,
             RefusalCode::Unreachable => 14,
+            RefusalCode::LeaderlessCluster => 15,
             RefusalCode::Other(byte) => byte,
         }
     }
@@ -218,6 +223,7 @@ impl RefusalCode {
             12 => RefusalCode::Unproven,
             13 => RefusalCode::Tls,
             14 => RefusalCode::Unreachable,
+            15 => RefusalCode::LeaderlessCluster,
             other => RefusalCode::Other(other),
         }
     }

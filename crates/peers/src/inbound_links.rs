@@ -1,4 +1,4 @@
-//! Registry of the inbound links. Detects duplicate server ids and copied data directories.
+//! Registry of the inbound links. Detects duplicate server ids.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -9,15 +9,12 @@ use tokio::task::AbortHandle;
 
 use crate::hello::{Hello, Myself, Refusal, RefusalCode};
 use crate::link_reader::Inbox;
-use crate::links::LinkedPeer;
 use crate::offers::Route;
 
 /// The inbound links, at most one per server id.
 #[derive(Default)]
 pub struct InboundLinks {
     by_server: HashMap<ServerId, InboundLink>,
-    /// Node id and incarnation of the last superseded process of each server.
-    replaced: HashMap<ServerId, (u64, u64)>,
     /// By node id, incarnation, and whether the connections are authenticated.
     inboxes: HashMap<(u64, u64, bool), Weak<Inbox>>,
     counter: u64,
@@ -54,9 +51,8 @@ impl InboundLinks {
         is_same.then_some(link.number)
     }
 
-    /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
-    /// at the server's address (`dialed`) is admitted, and otherwise the later one.
-    pub(crate) fn admit(&self, hello: &Hello, dialed: Option<&LinkedPeer>) -> Result<(), Refusal> {
+    /// Checks a new connection against the existing links.
+    pub(crate) fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
         let from = &hello.from;
         let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
         let refuse = |code, reason| Err(Refusal { code, reason });
@@ -67,19 +63,6 @@ impl InboundLinks {
                     "server {} is already connected from {} with another disk (node {:016x}, not {:016x}); remedy: \
                      give each server its own myid, or stop the other one if this one replaces it",
                     from.server_id, first.address, first.node_id, from.node_id
-                ),
-            );
-        }
-        if first.incarnation != from.incarnation
-            && self.replaced.get(&from.server_id) == Some(&(from.node_id, from.incarnation))
-            && dialed.is_none_or(|dialed| dialed.incarnation != from.incarnation)
-        {
-            return refuse(
-                RefusalCode::Copied,
-                format!(
-                    "server {} runs twice with the disk of node {:016x}, also at {}: its data directory was copied; \
-                     remedy: stop one of the two and empty its dataDir and dataLogDir",
-                    from.server_id, from.node_id, first.address
                 ),
             );
         }
@@ -100,9 +83,6 @@ impl InboundLinks {
         let incoming = InboundLink { node_id, incarnation, address, route, is_proven, task, number };
         if let Some(before) = self.by_server.insert(from.server_id, incoming) {
             before.task.abort();
-            if before.incarnation != from.incarnation {
-                self.replaced.insert(from.server_id, (before.node_id, before.incarnation));
-            }
         }
         number
     }
@@ -119,6 +99,13 @@ impl InboundLinks {
     pub(crate) fn unregister(&mut self, server_id: ServerId, number: u64) {
         if self.by_server.get(&server_id).is_some_and(|incoming| incoming.number == number) {
             self.by_server.remove(&server_id);
+        }
+    }
+
+    /// Closes the link of the server of `peer` if it comes from another process.
+    pub(crate) fn close_other_process(&mut self, peer: &Myself) {
+        if self.by_server.get(&peer.server_id).is_some_and(|link| link.incarnation != peer.incarnation) {
+            self.keep(|server| server != peer.server_id);
         }
     }
 

@@ -15,7 +15,9 @@ use tokio::task::{AbortHandle, spawn_local};
 use crate::compatibility::check_compatibility;
 use crate::frame::{BadLinkFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
-use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
+use crate::hello::{
+    Greeting, Hello, IDENTITY_VERSION, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode,
+};
 use crate::link_reader::LinkReader;
 use crate::offers::{self, OFFER_VERSION, Offer, Origin, Route};
 use crate::proof::{self, Mac, Transcript};
@@ -168,10 +170,19 @@ async fn serve(
         shared.wake_dialer(server_id);
     }
     if !(we_are_initialized && peer_is_initialized) {
-        shared.emit(PeerEvent::Heard { hello, standing: None, is_trusted });
+        // Another ensemble that still dials this address must not prevent a bootstrap.
+        if !(peer_is_initialized && shared.membership.is_stranger(&hello, shared.server_id())) {
+            // An empty server at another address must not replace a member.
+            let has_address = shared.dialer_wakers.borrow().contains_key(&server_id);
+            let is_trusted = is_trusted && (!has_address || shared.is_admitted(&hello.from));
+            shared.emit(PeerEvent::Heard { hello, standing: None, is_trusted });
+        }
         return;
     }
     shared.membership.met(&hello);
+    if !shared.wait_until_admitted(&hello.from).await || admit(&shared, &hello).is_err() {
+        return;
+    }
     frames.expect(theirs);
     match hello.purpose {
         Purpose::Link => {
@@ -200,7 +211,7 @@ async fn serve(
 /// Checks that a peer does not conflict with the connected ones.
 fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     shared.check_node_is_unique(hello)?;
-    shared.connected.borrow().admit(hello, shared.links.linked.lock().get(&hello.from.server_id))
+    shared.connected.borrow().admit(hello)
 }
 
 /// Performs the peer handshake. Returns `None` if the connection must be closed.
@@ -229,6 +240,7 @@ async fn accept_handshake(
     let is_wanted = hello.purpose == Purpose::Offer && shared.offers.are_wanted(hello.from.server_id);
     let offer = is_wanted.then(|| Origin::of(shared, stream, address, hello.from.server_id));
     let lacks_secret = shown.as_ref().is_some_and(|shown| !shown.has_secret());
+    let is_trusted = common.is_some() || !shared.trust.is_required();
     let checked = secured.and_then(|()| check_compatibility(&mine, &hello)).and_then(|version| {
         match offer {
             // The only use of such an offer is to deliver the secret.
@@ -239,18 +251,32 @@ async fn accept_handshake(
             _ if common.is_none() => shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?,
             _ => {}
         }
+        if hello.purpose == Purpose::Offer
+            && let Err(refusal) = shared.check_offer(&hello.from, address.ip())
+        {
+            if is_trusted {
+                shared.emit(PeerEvent::Misplaced { reason: refusal.reason.clone() });
+            }
+            return Err(refusal);
+        }
         let standing = shared.standing(&hello)?;
         admit(shared, &hello)?;
         Ok((version, standing))
     });
-    let is_trusted = common.is_some() || !shared.trust.is_required();
     let (version, standing) = match checked {
         Ok(agreed) => agreed,
-        Err(refusal) => {
+        Err(mut refusal) => {
             if let (RefusalCode::OtherCluster, true, Some(cluster_id)) =
                 (refusal.code, is_trusted, hello.from.cluster_id)
+                && !shared.membership.is_stranger(&hello, shared.server_id())
             {
                 shared.emit(PeerEvent::Elsewhere { server_id: hello.from.server_id, cluster_id });
+            }
+            if refusal.code == RefusalCode::OtherCluster
+                && hello.versions.newest >= IDENTITY_VERSION
+                && !shared.membership.has_leader()
+            {
+                refusal.code = RefusalCode::LeaderlessCluster;
             }
             refuse(shared, stream, address, &hello, refusal).await;
             return Ok(None);

@@ -1,5 +1,6 @@
 //! Addresses of other servers, and the membership information that the transport needs.
 
+use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 
 use crate::PeerStatus;
@@ -35,6 +36,21 @@ pub trait KnownServers: Send + Sync {
 
     /// Called when a trusted server of this cluster has completed the handshake.
     fn met(&self, _hello: &Hello) {}
+
+    /// Returns whether a process at this location may act as the server.
+    fn admits(&self, _server_id: ServerId, _location: Location) -> bool {
+        true
+    }
+
+    /// Returns whether the sender's ensemble shares only the address of the server `dialed` with this one.
+    fn is_stranger(&self, _hello: &Hello, _dialed: ServerId) -> bool {
+        false
+    }
+
+    /// Returns false if this server knows no leader of its cluster.
+    fn has_leader(&self) -> bool {
+        true
+    }
 
     /// Returns the known addresses of a server.
     fn homes(&self, _server_id: ServerId) -> Vec<PeerAddress> {

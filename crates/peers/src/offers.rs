@@ -13,6 +13,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::Notify;
@@ -69,6 +70,8 @@ pub(crate) struct Offers {
 
 struct Unreachable {
     failed_at: Instant,
+    /// The addresses that were dialed.
+    addresses: Vec<SocketAddr>,
     spare: Option<Offer>,
     last_link: Option<OfferedLink>,
 }
@@ -108,10 +111,23 @@ impl Offer {
 
 impl Offers {
     /// Records that the server did not answer at any of its addresses.
-    pub fn dial_failed(&self, server_id: ServerId) {
+    pub fn dial_failed(&self, server_id: ServerId, addresses: Vec<SocketAddr>) {
         let (mut by_server, failed_at) = (self.by_server.borrow_mut(), Instant::now());
-        let new = Unreachable { failed_at, spare: None, last_link: None };
-        by_server.entry(server_id).or_insert(new).failed_at = failed_at;
+        let new = Unreachable { failed_at, addresses: Vec::new(), spare: None, last_link: None };
+        let server = by_server.entry(server_id).or_insert(new);
+        (server.failed_at, server.addresses) = (failed_at, addresses);
+    }
+
+    /// Returns the location of a process that offers a connection from `source`, or `None` if its server can be dialed.
+    pub fn location(&self, peer: &Myself, source: IpAddr) -> Option<Location> {
+        // Several ensembles may share a host. An uninitialized server knows only the port that it listens on.
+        let line = peer.cluster_id.and_then(|_| ostler_node::own_line(&peer.members));
+        let is_listed = |address: &SocketAddr| {
+            address.ip().to_canonical() == source
+                && line.iter().all(|line| line.addresses.iter().any(|own| own.quorum_port == address.port()))
+        };
+        let is_listed = self.by_server.borrow().get(&peer.server_id)?.addresses.iter().any(is_listed);
+        Some(if is_listed { Location::Listed } else { Location::Elsewhere })
     }
 
     /// Forgets a server that has answered at its address or is no longer dialed, and closes its offer.
@@ -190,7 +206,7 @@ mod tests {
 
     fn linked_from(source: IpAddr, is_proven: bool) -> Unreachable {
         let last_link = Some(OfferedLink { source, incarnation: myself(2).incarnation, is_proven });
-        Unreachable { failed_at: Instant::now(), spare: None, last_link }
+        Unreachable { failed_at: Instant::now(), addresses: Vec::new(), spare: None, last_link }
     }
 
     #[test]

@@ -75,6 +75,11 @@ impl Resolver {
         known.filter(Resolved::is_current).map(|known| known.addresses).unwrap_or_default()
     }
 
+    /// Returns the result of the last successful lookup of `name`.
+    pub fn last(&self, name: &PeerAddress) -> Vec<SocketAddr> {
+        self.known.borrow().get(name).map(|known| known.borrow().addresses.clone()).unwrap_or_default()
+    }
+
     /// Forgets the names that are not `wanted`.
     pub fn keep(&self, wanted: impl Fn(&PeerAddress) -> bool) {
         self.known.borrow_mut().retain(|name, _| wanted(name));

@@ -18,6 +18,7 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
+use crate::located::Located;
 use crate::offers::Offers;
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
@@ -72,6 +73,7 @@ pub struct Shared {
     pub links: Arc<Links>,
     pub connected: RefCell<InboundLinks>,
     pub(crate) offers: Offers,
+    pub(crate) located: Located,
     /// The address of a listener if all are on loopback, until that has been logged.
     pub(crate) loopback_listener: Cell<Option<SocketAddr>>,
     /// [`UNAUTHENTICATED_GRACE`], except in tests.
@@ -121,6 +123,7 @@ impl Shared {
             links,
             connected: RefCell::default(),
             offers: Offers::default(),
+            located: Located::default(),
             loopback_listener: Cell::new(None),
             unauthenticated_grace: UNAUTHENTICATED_GRACE,
             log_throttle: RefCell::default(),

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
 use ostler_diagnosis::events::{Burst, BurstKind};
 use ostler_engine::TransferReason;
 use ostler_types::{ServerId, Term};
 use parking_lot::Mutex;
+
+/// Time for which the refusal of an offered connection is reported: several of its repetitions.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3);
 
 /// A completed transfer of leadership from this server.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +28,31 @@ pub struct Faults {
     refusing: Mutex<BTreeSet<ServerId>>,
     transfers: Mutex<Vec<Transfer>>,
     lines: Mutex<Option<String>>,
+    isolation: Mutex<Option<&'static str>>,
+    /// A peer does not find this server at its address.
+    pub(crate) refused: RecentRefusal,
+    /// This server does not find a peer at its address.
+    pub(crate) misplaced: RecentRefusal,
+    /// A peer belongs to another cluster.
+    pub(crate) other_cluster: RecentRefusal,
+}
+
+/// The reason of a refusal, for as long as it repeats.
+#[derive(Debug, Default)]
+pub(crate) struct RecentRefusal(Mutex<Option<(String, Instant)>>);
+
+impl RecentRefusal {
+    pub(crate) fn set(&self, reason: String) {
+        *self.0.lock() = Some((reason, Instant::now()));
+    }
+
+    pub(crate) fn get(&self) -> Option<String> {
+        self.0
+            .lock()
+            .as_ref()
+            .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR)
+            .map(|(reason, _)| reason.clone())
+    }
 }
 
 impl Faults {
@@ -61,13 +90,32 @@ impl Faults {
         }
     }
 
-    pub(crate) fn set_lines_notice(&self, notice: Option<String>) {
-        *self.lines.lock() = notice;
+    /// Returns whether the notice has changed.
+    pub(crate) fn set_lines_notice(&self, notice: Option<&str>) -> bool {
+        std::mem::replace(&mut *self.lines.lock(), notice.map(str::to_owned)).as_deref() != notice
     }
 
     /// Returns the warning that the `server.N` lines differ from the membership.
     pub fn lines_notice(&self) -> Option<String> {
-        self.lines.lock().clone()
+        self.lines.lock().clone().or_else(|| self.isolation.lock().map(str::to_owned))
+    }
+
+    /// Returns whether the reason has changed.
+    pub(crate) fn set_isolation(&self, reason: Option<&'static str>) -> bool {
+        std::mem::replace(&mut *self.isolation.lock(), reason) != reason
+    }
+
+    /// Returns the cause and the remedy if this server and its members are not where they expect each other.
+    pub fn isolation(&self) -> Option<String> {
+        self.refused
+            .get()
+            .or_else(|| self.other_cluster.get())
+            .or_else(|| self.isolation.lock().map(str::to_owned))
+    }
+
+    /// Returns the warning that a process, this one or a peer, is not at the address of its server.
+    pub fn address_notice(&self) -> Option<String> {
+        self.refused.get().or_else(|| self.misplaced.get())
     }
 
     /// Returns the peers whose processes have exited.

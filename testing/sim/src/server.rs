@@ -524,7 +524,8 @@ impl Server {
             queue_bytes,
             ensemble,
         };
-        let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
+        let mut core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
+        let lines = self.watch_lines(&mut core, at);
         self.process = Some(Process {
             core: core.into(),
             lease,
@@ -537,7 +538,7 @@ impl Server {
             cursors: LogCursors::new(&log),
             archiver: Archiver::new(ArchiveCursor::new(log.reader(1))),
             log_reads: VecDeque::new(),
-            lines: self.watch_lines(at),
+            lines,
             purge: LogPurge::default(),
             log,
             store,

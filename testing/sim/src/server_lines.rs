@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use ostler_engine::Core;
 use ostler_node::{LinesSettings, LinesWatch};
 use ostler_tree::Member;
 use ostler_types::ServerId;
@@ -37,12 +38,14 @@ impl Server {
         self.lines.iter().filter(|_| self.follows_lines).map(member).collect()
     }
 
-    pub(crate) fn watch_lines(&self, at: Micros) -> Option<LinesWatch> {
+    pub(crate) fn watch_lines(&self, core: &mut Core, at: Micros) -> Option<LinesWatch> {
         (self.follows_lines && !self.is_standalone()).then(|| {
             let (server, lines) = (self.id.into(), self.lines.clone());
-            let settings = LinesSettings { server, lines, follows_edits: true, is_migration_trial: false };
+            let is_empty = core.status().membership.voters.is_empty();
+            let settings =
+                LinesSettings { server, lines, follows_edits: true, is_migration_trial: false, is_empty };
             // A real server only warns.
-            LinesWatch::open(settings, &self.home(), &mut drop, self.clock.now(at))
+            LinesWatch::open(settings, core, &self.home(), &mut drop, self.clock.now(at))
         })
     }
 }
@@ -53,7 +56,9 @@ impl World {
         let machine = &mut self.servers[server];
         let now = machine.clock.now(self.now);
         let Some(process) = &mut machine.process else { return };
-        let Some(watch) = process.lines.as_mut().filter(|watch| watch.is_due(now)) else { return };
+        let Some(watch) = process.lines.as_mut().filter(|watch| watch.is_due(&process.core, now)) else {
+            return;
+        };
         let records = watch.check(&mut process.core, &process.state, now);
         if records.iter().any(|record| record.write(&machine.home()).is_err()) && machine.disk.crashed() {
             self.disk_failed(server, "recording its lines");

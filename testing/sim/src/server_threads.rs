@@ -226,7 +226,7 @@ impl World {
                     self.discard_data(server, &why);
                 }
             }
-            CoreMessage::OtherCluster { server } => core.peer_in_other_cluster(server.into(), now),
+            CoreMessage::OtherCluster { server } => core.peer_in_other_cluster(server.into(), true, now),
             CoreMessage::Unreachable { node } => core.unreachable(node),
             CoreMessage::SnapshotWritten(offer) => core.snapshot_written(offer),
             CoreMessage::SnapshotFailed => core.snapshot_failed(),

@@ -106,7 +106,8 @@ impl Metrics {
     }
 
     pub(crate) fn lines_notice(&self) -> Option<String> {
-        self.sources.resources.faults().lines_notice()
+        let faults = self.sources.resources.faults();
+        faults.address_notice().or_else(|| faults.lines_notice())
     }
 
     fn is_membership_changing(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ostler_tls::TlsSettings;
+use ostler_types::ServerId;
 
 /// Security settings for connections between servers.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +21,8 @@ pub struct QuorumSecurity {
     pub tls: Option<TlsSettings>,
     /// Hostname verification of peer certificates.
     pub names: NameChecks,
+    /// `quorum.acceptFromAnyAddress`: voters that cannot be dialed, and connect from other addresses than those of their lines.
+    pub from_any_address: Vec<ServerId>,
 }
 
 /// Location of the servers' user names and passwords.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ostler_tls::TlsSettings;
+use ostler_types::ServerId;
 
 use super::tls::{client_auth, list, path, protocols, store};
 use crate::model::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
@@ -16,6 +17,7 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
         is_unified: reader.switch("portUnification"),
         tls: tls(reader),
         names: names(reader),
+        from_any_address: server_ids(reader, "quorum.acceptFromAnyAddress"),
     };
     let (key_store, trust_store) = ("ssl.quorum.keyStore.location", "ssl.quorum.trustStore.location");
     match &security.tls {
@@ -128,6 +130,14 @@ fn names(reader: &mut Reader) -> NameChecks {
         looks_up: reader.system_switch("ssl.quorum.allowReverseDnsLookup"),
         fips_mode,
     }
+}
+
+fn server_ids(reader: &mut Reader, name: &'static str) -> Vec<ServerId> {
+    let items = list(reader, name);
+    items.iter().map(|item| item.parse()).collect::<Result<_, _>>().unwrap_or_else(|_| {
+        reader.invalid(name, &items.join(","), "server ids, separated by commas");
+        Vec::new()
+    })
 }
 
 #[cfg(test)]

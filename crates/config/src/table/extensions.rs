@@ -120,6 +120,14 @@ pub(super) const SETTINGS: &[Setting] = &[
          administrators.",
     ),
     honoured(
+        "quorum.acceptFromAnyAddress",
+        "(none)",
+        "server ids",
+        "Lists voters that this server cannot dial, and accepts from any address, as behind NAT. A running \
+         copy of such a voter can then vote in its place. See [copies of a \
+         server](ensemble.md#copies-of-a-server).",
+    ),
+    honoured(
         "quorum.secretFile",
         "(none)",
         "path",

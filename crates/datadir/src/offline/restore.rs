@@ -183,7 +183,7 @@ fn create_data_dir(
     let ended_ephemerals = ephemerals - state.ephemeral_count();
     progress(format_args!("writing {znodes} znodes to {} and verifying them", options.into.display()));
     let identity = crate::recovery::new_identity().succeeding(cluster_id);
-    NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state)?;
+    NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state, Some(snapshot_zxid))?;
     Ok(RestoreReport {
         data_dir: options.into.clone(),
         cluster_id: format!("{:016x}", identity.cluster_id),
@@ -272,8 +272,8 @@ impl fmt::Display for RestoreReport {
         write!(
             f,
             "{OF_A_BACKUP}.\n\
-             Start a server with this dataDir. To form an ensemble, start the other servers with empty data \
-             directories and add each with `ostler reconfig --add`."
+             Start a server with this dataDir. If its server.N lines list other voters, start them too, with empty \
+             data directories or the same backup: the ensemble serves once a majority runs."
         )
     }
 }

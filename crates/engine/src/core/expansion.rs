@@ -3,19 +3,18 @@
 //! Such a server is the only voter of its own cluster, and the listed servers may each have another. So no server of that cluster
 //! serves until its voters are a majority of the listed ones. A disk belongs to one cluster, so at most one cluster gets there.
 
-use std::collections::BTreeMap;
-
 use ostler_tree::{Membership, ServerLines};
 use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::Core;
-use super::leadership::ANNOUNCEMENT_TTL_MS;
+use crate::identity::{self, Conflict, Conflicts};
 
-/// Time after the start within which a running server of another cluster has refused a connection.
+/// Time that a server waits for evidence of a conflict before it acts on a majority or on its operator's declaration.
 const DISCOVERY_MS: Millis = Millis(1_000);
 const DISCARD: &str =
     "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
+const FORGET: &str = "If those servers are gone for good, stop this one, delete ostler/conflicts in dataDir, and start it again";
 
 /// The reason why a server does not serve yet, although its cluster may have a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +23,8 @@ pub enum Expansion {
     Discovering,
     /// These listed voters belong to other clusters, or have copies of this server's data.
     OtherCluster(Vec<ServerId>),
+    /// These servers show that this server's data is an old copy.
+    Outdated(Vec<ServerId>),
     /// The cluster's only voter is listed as an observer.
     Observer,
     /// `needed` of these listed voters have to join.
@@ -33,36 +34,67 @@ pub enum Expansion {
 #[derive(Debug)]
 pub(super) struct ExpansionProgress {
     started: MonoTime,
-    /// Set once this server may serve. A later change of the members does not reset it.
+    /// Set once this server may serve. Only a conflict resets it, and no later change of the members.
     pub(super) is_complete: bool,
-    /// The time at which each server was last found in another cluster.
-    other_clusters: BTreeMap<ServerId, MonoTime>,
+    conflicts: Conflicts,
 }
 
 impl ExpansionProgress {
     pub(super) fn new(now: MonoTime) -> ExpansionProgress {
-        ExpansionProgress { started: now, is_complete: false, other_clusters: BTreeMap::new() }
+        ExpansionProgress { started: now, is_complete: false, conflicts: Conflicts::new() }
     }
 
     /// The server is uninitialized, or has joined this cluster.
     pub(super) fn forget(&mut self, server: ServerId) {
-        self.other_clusters.remove(&server);
+        self.conflicts.remove(&server);
     }
 }
 
 impl Core {
-    /// Records that `server` belongs to another cluster. The record expires, so repeat it with each refused connection.
-    pub fn peer_in_other_cluster(&mut self, server: ServerId, now: MonoTime) {
-        if self.listed_voters().any(|listed| listed == server) {
-            self.expansion.other_clusters.insert(server, now);
+    /// Handles the refusal of a server of another cluster. One without a leader does not stop a server that already serves.
+    pub fn peer_in_other_cluster(&mut self, server: ServerId, has_leader: bool, now: MonoTime) {
+        let is_alone = self.replicator.is_alone();
+        if !self.expansion.is_complete || has_leader && is_alone {
+            self.record_conflict(server, Conflict::OtherCluster, now);
         }
+    }
+
+    /// Stops serving, if the conflict applies, until `server` is found without data or in this cluster.
+    pub fn record_conflict(&mut self, server: ServerId, conflict: Conflict, now: MonoTime) {
+        if !self.yields_to(server, conflict, self.replica.state().read().membership()) {
+            return;
+        }
+        self.expansion.conflicts.insert(server, conflict);
+        if std::mem::take(&mut self.expansion.is_complete) {
+            self.lease.end();
+        }
+        self.observe_expansion(now);
+    }
+
+    /// Records that the process at the address of `server` belongs to no cluster.
+    pub fn peer_without_cluster(&mut self, server: ServerId) {
+        self.expansion.forget(server);
+    }
+
+    /// Returns the conflicts, which the caller must store and [record](Self::record_conflict) again after a restart.
+    pub fn conflicts(&self) -> &Conflicts {
+        &self.expansion.conflicts
+    }
+
+    fn yields_to(&self, server: ServerId, conflict: Conflict, members: &Membership) -> bool {
+        // A server that has just joined has no members yet.
+        self.is_node()
+            && identity::yields_to(conflict, members, self.listed_voters().any(|listed| listed == server))
     }
 
     /// Returns whether this server may serve. The state must have everything that was committed before the server started.
     pub(super) fn complete_expansion(&mut self, now: MonoTime) -> bool {
         if !self.expansion.is_complete {
             self.observe_expansion(now);
-            self.expansion.is_complete = self.status.expansion.is_none();
+            if self.status.expansion.is_none() {
+                self.expansion.is_complete = true;
+                self.expansion.conflicts.clear();
+            }
         }
         self.expansion.is_complete
     }
@@ -79,6 +111,9 @@ impl Core {
         if self.settings.is_standalone {
             return None;
         }
+        if let Some(conflict) = self.conflict(members) {
+            return Some(conflict);
+        }
         if members.members.len() > 1 {
             let missing = || {
                 let voters = members.members.iter().filter(|(_, member)| member.spec.votes());
@@ -88,7 +123,7 @@ impl Core {
             };
             let needed = members.voters_short_of_majority();
             return (needed > 0).then(|| {
-                self.conflict(now).unwrap_or_else(|| Expansion::Waiting {
+                self.discovery(now).unwrap_or_else(|| Expansion::Waiting {
                     needed,
                     missing: missing(),
                     is_sole_voter: members.voters.len() == 1,
@@ -102,19 +137,21 @@ impl Core {
             return Some(Expansion::Observer);
         }
         // The listed members are about to be adopted, or else this server was declared the only one.
-        self.conflict(now).or(self.settings.adopts_all_lines.then_some(Expansion::Discovering))
+        self.discovery(now).or(self.settings.adopts_all_lines.then_some(Expansion::Discovering))
     }
 
-    /// Returns the known conflict, or whether one could still be unknown.
-    fn conflict(&self, now: MonoTime) -> Option<Expansion> {
-        let current =
-            self.expansion.other_clusters.iter().filter(|(_, at)| now.since(**at) < ANNOUNCEMENT_TTL_MS);
-        let servers: Vec<ServerId> = current.map(|(&server, _)| server).collect();
-        if servers.is_empty() {
-            (now.since(self.expansion.started) < DISCOVERY_MS).then_some(Expansion::Discovering)
-        } else {
-            Some(Expansion::OtherCluster(servers))
-        }
+    fn conflict(&self, members: &Membership) -> Option<Expansion> {
+        let servers = |kind| {
+            let all = self.expansion.conflicts.iter();
+            let found = all.filter(|&(&server, &it)| it == kind && self.yields_to(server, it, members));
+            Some(found.map(|(&server, _)| server).collect::<Vec<_>>()).filter(|found| !found.is_empty())
+        };
+        (servers(Conflict::NewerMembership).map(Expansion::Outdated))
+            .or_else(|| servers(Conflict::OtherCluster).map(Expansion::OtherCluster))
+    }
+
+    fn discovery(&self, now: MonoTime) -> Option<Expansion> {
+        (now.since(self.expansion.started) < DISCOVERY_MS).then_some(Expansion::Discovering)
     }
 
     /// Whether the leader must add no server yet. It would take an empty server from the ensemble that the server belongs to, or
@@ -125,7 +162,7 @@ impl Core {
             self.is_reachable(members, server, now) || self.node_of(server, now).is_some()
         };
         !self.expansion.is_complete
-            && (self.conflict(now).is_some()
+            && (self.conflict(members).or(self.discovery(now)).is_some()
                 || !members.has_target_quorum(is_running)
                 || self.corrected_lines(members).is_some())
     }
@@ -175,7 +212,12 @@ impl Expansion {
             Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
-                 cluster; on each server whose data is not wanted, {DISCARD}",
+                 cluster; on each server whose data is not wanted, {DISCARD}. {FORGET}",
+                list(servers)
+            ),
+            Expansion::Outdated(servers) => format!(
+                "its data is an old copy, from before other servers{} joined its ensemble; give it the server.N lines \
+                 of all members, {DISCARD}. {FORGET}",
                 list(servers)
             ),
             Expansion::Observer => format!(

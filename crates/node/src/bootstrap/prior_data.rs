@@ -12,6 +12,9 @@ const ZOOKEEPER_PREFIX: &str = "zookeeper=";
 /// Announcement item of a server whose ZooKeeper data is unreadable.
 const UNREADABLE_ITEM: &str = "zookeeper=?";
 
+/// Prefix of the announcement item with the last zxid of a restored backup.
+const RESTORED_PREFIX: &str = "restored=";
+
 /// Data that an uninitialized server has or had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PriorData {
@@ -23,6 +26,8 @@ pub enum PriorData {
     ZooKeeper(ZooKeeperPosition),
     /// Unreadable ZooKeeper data. Holds the reason.
     Unreadable(String),
+    /// A restored backup with this last zxid, with which no server has run.
+    Restored(Zxid),
 }
 
 /// Position of a ZooKeeper server's data, ordered as in ZooKeeper's leader election.
@@ -44,6 +49,8 @@ impl PriorData {
                 Some(format!("{ZOOKEEPER_PREFIX}{epoch:x}.{:x}", zxid.0))
             }
             PriorData::Unreadable(_) => Some(UNREADABLE_ITEM.to_owned()),
+            // The first item keeps every release from bootstrapping an empty cluster.
+            PriorData::Restored(zxid) => Some(format!("{LOST_ITEM},{RESTORED_PREFIX}{:x}", zxid.0)),
         }
     }
 }
@@ -51,6 +58,11 @@ impl PriorData {
 /// Whether an announcement reports lost Ostler data.
 pub(super) fn has_lost(introduction: &str) -> bool {
     introduction.split(',').any(|item| item == LOST_ITEM)
+}
+
+/// Parses the last zxid of a restored backup from an announcement.
+pub(super) fn restored_zxid(introduction: &str) -> Option<Zxid> {
+    super::zxid_item(introduction, RESTORED_PREFIX)
 }
 
 /// Whether a server announces ZooKeeper data, readable or not.
@@ -80,6 +92,7 @@ impl fmt::Display for PriorData {
             PriorData::ZooKeeper(position) => {
                 write!(f, "this server has ZooKeeper data up to zxid {}", position.zxid)
             }
+            PriorData::Restored(zxid) => write!(f, "this server has a restored backup up to zxid {zxid}"),
             PriorData::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
         }
     }

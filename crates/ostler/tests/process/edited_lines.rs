@@ -78,6 +78,24 @@ fn three_servers_grow_to_five_and_shrink_again() {
 }
 
 #[test]
+fn lines_that_arrive_with_new_disks_are_an_edit() {
+    let five = [1, 2, 3, 4, 5];
+    let mut ensemble = Ensemble::new(5);
+    ensemble.form(&[1, 2, 3], NO_RECONFIG);
+    for id in [1, 2] {
+        ensemble.wait_until_all_vote();
+        ensemble.stop(id);
+        ensemble.replace_disk(id);
+        start_with(&mut ensemble, id, &five, NO_RECONFIG);
+    }
+    for id in [4, 5] {
+        start_with(&mut ensemble, id, &five, NO_RECONFIG);
+    }
+    write(&ensemble, 5);
+    wait_for("five members", || ensemble.members(3) == five);
+}
+
+#[test]
 fn an_edit_that_is_undone_halfway_returns_to_the_old_members() {
     let (three, five) = ([1, 2, 3], [1, 2, 3, 4, 5]);
     let mut ensemble = Ensemble::new(5);

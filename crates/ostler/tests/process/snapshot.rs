@@ -95,8 +95,9 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     assert_eq!(restored["snapshot_zxid"], saved["zxid"]);
     assert_eq!((&restored["sessions"], &restored["ended_ephemerals"]), (&0.into(), &1.into()));
     new.start(1);
+    new.start(2);
     new.wait_for_mode(1, &["leader"]);
-    new.start_to_join(2);
+    // The procedure of release 0.5.0 ends with this command.
     assert_eq!(new.add(1, 2, "participant").unwrap(), [1, 2]);
     new.wait_for_mode(2, &["follower"]);
     block_on(async {

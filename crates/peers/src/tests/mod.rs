@@ -1,5 +1,6 @@
 //! Servers in one process, over real sockets on loopback.
 
+mod copies;
 mod faults;
 mod links;
 mod offers;

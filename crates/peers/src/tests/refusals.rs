@@ -42,7 +42,7 @@ fn another_cluster() {
     });
     assert_eq!(elsewhere, (2.into(), 0xc2));
     let refused_by = dialing.wait("OtherCluster", |event| match *event {
-        PeerEvent::OtherCluster { server_id } => Some(server_id),
+        PeerEvent::OtherCluster { server_id, has_leader: true } => Some(server_id),
         _ => None,
     });
     assert_eq!(refused_by, 1.into());
@@ -188,40 +188,6 @@ fn an_id_whose_first_owner_is_connected() {
     second.wait_up(1);
     log.wait("peer is reachable server=1");
     log.wait("peer connections are accepted again server=2");
-}
-
-#[test]
-fn two_processes_with_one_disk_do_not_take_turns() {
-    let log = Log::start();
-    let mut one = Server::new(1);
-    let mut first = Server::new(2);
-    first.peers.set_targets(vec![one.target()]);
-    first.wait_up(1);
-    assert_eq!(first.send(&one, b"first"), Sent::Queued);
-    assert_eq!(one.wait_frames(2, 1), ["first"]);
-    // Simulates a crash of the first process that leaves its connection open.
-    let mut second = saying(Myself { incarnation: 77, ..myself(2) });
-    second.peers.set_targets(vec![one.target()]);
-    second.wait_up(1);
-    first.wait_down(1);
-    log.wait("server 2 runs twice with the disk of node 00000000000000d2, also at 127.0.0.1:");
-    assert_eq!(second.send(&one, b"second"), Sent::Queued);
-    assert_eq!(one.wait_frames(2, 1), ["second"]);
-}
-
-#[test]
-fn of_two_processes_with_one_disk_the_one_at_the_servers_address_stays() {
-    let log = Log::start();
-    let (mut one, mut member) = pair();
-    assert_eq!(member.send(&one, b"before"), Sent::Queued);
-    assert_eq!(one.wait_frames(2, 1), ["before"]);
-    let mut copy = saying(Myself { incarnation: 77, ..myself(2) });
-    copy.peers.set_targets(vec![one.target()]);
-    copy.wait_down(1);
-    log.wait("server 2 runs twice");
-    member.wait_up(1);
-    assert_eq!(member.send(&one, b"after"), Sent::Queued);
-    assert_eq!(one.wait_frames(2, 1), ["after"]);
 }
 
 #[test]

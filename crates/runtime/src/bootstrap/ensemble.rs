@@ -502,8 +502,15 @@ mod tests {
         };
         let (ensemble, member) =
             (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
-        initialize(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
-            .unwrap();
+        initialize(
+            &config,
+            ensemble,
+            (member, Candidate::Empty(unborn)),
+            (&sender, &events),
+            &waits_for,
+            &Arc::default(),
+        )
+        .unwrap();
         assert!(matches!(
             take_over::inspect(&config.data, &waits_for),
             Ok(take_over::ZooKeeperData::TakenBefore(_))

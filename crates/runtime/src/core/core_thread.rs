@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
+use ostler_engine::identity::Conflict;
 use ostler_engine::{
     Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, LINES_VERSION, Recorder, SessionEnd,
     SharedState,
@@ -242,12 +243,9 @@ impl CoreTask for CoreThread {
         if is_tick {
             *self.status.lock() = self.core.status();
             self.purge_log();
-            self.watch_membership();
+            self.watch_membership(now);
             self.check_lines(now);
             self.log_expansion();
-            if let Some((peers, address_book)) = &self.peers {
-                address_book.update_peers(peers);
-            }
         }
         if self.follow_up.has_rounds && !matches!(by, RunBy::Inline(Some(_))) {
             self.log.wake();
@@ -397,8 +395,11 @@ impl CoreThread {
                 }
                 self.core.link_down(NodeId(node_id), true, now);
             }
-            PeerEvent::Heard { hello, is_trusted, .. } => {
+            PeerEvent::Heard { hello, is_trusted, standing } => {
                 let from = &hello.from;
+                if from.cluster_id.is_none() && standing.is_some() {
+                    self.core.peer_without_cluster(from.server_id);
+                }
                 match (from.cluster_id, is_trusted) {
                     (None, true)
                         if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
@@ -418,9 +419,16 @@ impl CoreThread {
             PeerEvent::Elsewhere { server_id, cluster_id } => {
                 self.rejoin.is_elsewhere(server_id, cluster_id, &self.core.status());
             }
-            PeerEvent::OtherCluster { server_id } => self.core.peer_in_other_cluster(server_id, now),
-            // The transport logs it, and `Peers::one_way` reports it.
-            PeerEvent::Unreachable { .. } => {}
+            PeerEvent::OtherCluster { server_id, has_leader } => {
+                self.resources.faults().other_cluster.set(format!(
+                    "it has no quorum, and server {server_id} belongs to another cluster or has a copy of its data; on each \
+                     server whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, \
+                     and start it again"
+                ));
+                self.core.peer_in_other_cluster(server_id, has_leader, now);
+            }
+            PeerEvent::Unreachable { reason } => self.resources.faults().refused.set(reason),
+            PeerEvent::Misplaced { reason } => self.resources.faults().misplaced.set(reason),
             PeerEvent::Frames { server_id, node_id, frames, credit } => {
                 let node = NodeId(node_id);
                 self.servers.insert(node, server_id);
@@ -472,12 +480,25 @@ impl CoreThread {
         self.resources.set_log_full_elsewhere(self.core.full_voter_in_quorum());
     }
 
-    fn watch_membership(&mut self) {
-        let Some((_, address_book)) = &self.peers else { return };
-        let state = self.state.read();
-        if self.membership.observe(state.membership(), state.last_zxid()) {
+    fn watch_membership(&mut self, now: MonoTime) {
+        let Some((peers, address_book)) = &self.peers else { return };
+        for server in address_book.take_newer() {
+            self.core.record_conflict(server, Conflict::NewerMembership, now);
+        }
+        address_book.observe(&self.status.lock());
+        if self.membership.has_changed(self.state.read().membership()) {
             address_book.mark_stale();
         }
+        address_book.update_peers(peers);
+        let isolation = address_book.isolation();
+        if self.resources.faults().set_isolation(isolation)
+            && let Some(reason) = isolation
+        {
+            tracing::warn!("this server may have been moved or copied: {reason}");
+        }
+        self.membership.allow_writes(address_book.may_rewrite_file());
+        let state = self.state.read();
+        self.membership.observe(state.membership(), state.last_zxid());
     }
 
     fn check_lines(&mut self, now: MonoTime) {

@@ -3,18 +3,23 @@
 //!
 //! A reconfig may change the addresses of any or all servers, and each must stay reachable while only some have applied
 //! the change. So each server opens its new ports as soon as the change is proposed, keeps the old ones, and announces
-//! its own address. Its peers try every address that it has had.
+//! its own address. Its peers try every port that it has had on its host.
+//!
+//! [`ostler_engine::identity`] decides which addresses and processes count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::{SharedState, TIME_REPORT_VERSION, oldest_version_for};
+use ostler_engine::identity::{self, Location};
+use ostler_engine::{CoreStatus, SharedState, TIME_REPORT_VERSION, oldest_version_for};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
-use ostler_tree::{PendingChange, State};
+use ostler_tree::{PendingChange, ServerLines, State};
 use ostler_types::member::ServerSpec;
-use ostler_types::{NodeId, ServerId};
+use ostler_types::{NodeId, ServerId, Zxid};
 use parking_lot::Mutex;
+
+use super::foreign_lines::{self, ForeignLines};
 
 /// Maximum number of addresses tried for one server.
 const MAX_ADDRESSES: usize = 8;
@@ -29,6 +34,21 @@ pub struct PeerAddressBook {
     /// The values last passed to the peer transport.
     published: Mutex<Published>,
     is_stale: AtomicBool,
+    policy: PeerPolicy,
+    has_leader: AtomicBool,
+    has_served: AtomicBool,
+    /// Servers that have shown this server's data to be an old copy, until the core is told.
+    newer: Mutex<BTreeSet<ServerId>>,
+}
+
+/// The facts, other than the lines, that decide which peers count.
+#[derive(Default)]
+pub(crate) struct PeerPolicy {
+    /// With `reconfig`, a file that cannot be rewritten lacks the members that were added.
+    pub(crate) has_reconfig: bool,
+    pub(crate) from_any_address: Vec<ServerId>,
+    /// This server's node, if it started as the only voter.
+    pub(crate) sole_voter: Option<NodeId>,
 }
 
 #[derive(Default)]
@@ -41,6 +61,13 @@ struct Published {
     members: BTreeSet<ServerId>,
     /// Whether any other server has had one since the start.
     has_had_others: bool,
+    foreign: ForeignLines,
+    /// Every host that a server has had in the membership since the start.
+    hosts: BTreeSet<(ServerId, String)>,
+    /// The lines in effect that are not foreign.
+    lines: ServerLines,
+    /// The version of the membership.
+    version: Zxid,
 }
 
 impl PeerAddressBook {
@@ -51,7 +78,39 @@ impl PeerAddressBook {
             announced: Mutex::new(BTreeMap::new()),
             published: Mutex::new(Published::default()),
             is_stale: AtomicBool::new(true),
+            policy: PeerPolicy::default(),
+            has_leader: AtomicBool::new(false),
+            has_served: AtomicBool::new(false),
+            newer: Mutex::default(),
         }
+    }
+
+    pub(crate) fn with_policy(self, policy: PeerPolicy) -> PeerAddressBook {
+        PeerAddressBook { policy, ..self }
+    }
+
+    pub(crate) fn observe(&self, status: &CoreStatus) {
+        // A server that has yielded is no rival.
+        self.has_leader.store(status.leader.is_some() && status.expansion.is_none(), Ordering::Relaxed);
+        if status.serving && !self.has_served.swap(true, Ordering::Relaxed) {
+            self.mark_stale();
+        }
+    }
+
+    /// Takes the servers that have shown this server's data to be an old copy.
+    pub(crate) fn take_newer(&self) -> BTreeSet<ServerId> {
+        std::mem::take(&mut self.newer.lock())
+    }
+
+    /// Returns the cause and the remedy if stored members are not contacted.
+    pub(crate) fn isolation(&self) -> Option<&'static str> {
+        (!self.published.lock().foreign.is_empty()).then_some(foreign_lines::REASON)
+    }
+
+    /// Whether the membership may replace the lines in the file. A single server needs the others' lines to find a conflict.
+    pub(crate) fn may_rewrite_file(&self) -> bool {
+        let published = self.published.lock();
+        published.foreign.is_empty() && (published.has_had_others || self.config.servers.len() == 1)
     }
 
     /// Uses the membership in `state` from now on.
@@ -70,29 +129,51 @@ impl PeerAddressBook {
         if !self.is_stale.swap(false, Ordering::AcqRel) {
             return;
         }
-        let mut lines = match &*self.state.lock() {
-            Some(state) => lines(&state.read()),
-            None => BTreeMap::new(),
+        let (mut lines, version, claim) = match &*self.state.lock() {
+            Some(state) => {
+                let state = state.read();
+                let membership = state.membership();
+                let node = membership
+                    .slot_of(self.config.server_id)
+                    .and_then(|slot| membership.members.get(&slot)?.node);
+                (lines(&state), membership.version, Some(ostler_node::claim_text(membership, node)))
+            }
+            None => Default::default(),
         };
-        let own = lines.remove(&self.config.server_id).unwrap_or_default();
         let mut published = self.published.lock();
+        let is_current = self.policy.sole_voter.is_some() || self.has_served.load(Ordering::Relaxed);
+        published.foreign.filter(&self.config, &mut lines, is_current);
+        published.lines =
+            lines.iter().filter_map(|(&server, all)| Some((server, all.last()?.clone()))).collect();
+        published.version = version;
+        let own = lines.remove(&self.config.server_id).unwrap_or_default();
+        if let Some(claim) = claim {
+            let newest = own.iter().find(|line| !line.has_wildcard()).unwrap_or(self.config.this());
+            peers.set_members(ostler_node::members_text(&self.config.servers, newest) + &claim);
+        }
         // A removed server is no longer dialed. It learns of its removal when it reconnects.
         self.announced
             .lock()
             .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
+        // The membership has caught up with these announcements.
+        self.announced.lock().retain(|server, addresses| {
+            !lines.get(server).into_iter().flatten().any(|line| quorum_addresses(line) == *addresses)
+        });
         published.members = lines.keys().copied().collect();
         published.has_had_others |= !lines.is_empty();
         // A single server dials the configured ones too, to find out whether they belong to another cluster.
-        let lines = published.has_had_others.then_some(lines);
-        let targets = self.targets(lines, &own, &published.targets);
+        let mut targets =
+            self.targets(published.has_had_others.then(|| lines.clone()), &own, &published.targets);
+        for target in &mut targets {
+            if let Some(lines) = lines.get(&target.server_id) {
+                self.remove_former_hosts(target, lines, &mut published.hosts);
+            }
+        }
         if published.targets != targets {
             published.targets.clone_from(&targets);
             peers.set_targets(targets);
         }
         if published.own != own {
-            let newest = own.iter().find(|line| !line.has_wildcard());
-            let newest = newest.unwrap_or(self.config.this());
-            peers.set_members(ostler_node::members_text(&self.config.servers, newest));
             peers.listen_also(own.iter().flat_map(|line| self.config.quorum_listen_of(line)).collect());
             published.own = own;
         }
@@ -139,7 +220,27 @@ impl PeerAddressBook {
             unique.sort_by_key(|address| is_everywhere(&address.host));
             PeerTarget { server_id, addresses: unique }
         };
-        now.into_iter().map(target).collect()
+        now.into_iter().map(target).filter(|target| !target.addresses.is_empty()).collect()
+    }
+
+    /// Removes the hosts that a server with these `lines` has left. If its disk was copied, the original may start there again.
+    fn remove_former_hosts(
+        &self,
+        target: &mut PeerTarget,
+        lines: &[ServerSpec],
+        known: &mut BTreeSet<(ServerId, String)>,
+    ) {
+        let server = target.server_id;
+        let mut current: Vec<PeerAddress> = lines.iter().flat_map(quorum_addresses).collect();
+        known.extend(current.iter().map(|address| (server, address.host.clone())));
+        // The server may be moving back, by an edit or by a change that this one has not applied.
+        let edited = self.config.servers.get(&server).filter(|_| !self.policy.has_reconfig);
+        current.extend(edited.into_iter().flat_map(quorum_addresses));
+        current.extend(self.announced.lock().get(&server).into_iter().flatten().cloned());
+        target.addresses.retain(|address| {
+            current.iter().any(|it| it.host == address.host || is_everywhere(&it.host))
+                || !known.contains(&(server, address.host.clone()))
+        });
     }
 
     /// Forgets the announced address of a server whose process has exited. It announces itself again after a restart.
@@ -197,6 +298,18 @@ impl KnownServers for PeerAddressBook {
         let (node, is_initialized) = (NodeId(from.node_id), from.cluster_id.is_some());
         let state = state.read();
         let membership = state.membership();
+        if let Some((own, claim)) = self.policy.sole_voter.zip(ostler_node::membership_claim(&from.members))
+            && is_initialized
+            && identity::is_outdated(own, &state, (from.server_id, node), claim)
+        {
+            self.newer.lock().insert(from.server_id);
+            let reason = format!(
+                "server {0} has an old copy of its data, from before server {1} joined; remedy: empty the dataDir and \
+                 dataLogDir of server {0}, except for myid",
+                self.config.server_id, from.server_id
+            );
+            return Err(Refusal { code: RefusalCode::Data, reason });
+        }
         match membership.server_of(node).map(|slot| membership.id_of(slot)) {
             Some(owner) if owner != from.server_id => Err(Refusal::copied(owner, from)),
             _ => Ok(PeerStatus::of(from.server_id, node, is_initialized, &state)),
@@ -213,7 +326,24 @@ impl KnownServers for PeerAddressBook {
             return;
         }
         let addresses = quorum_addresses(&spec);
-        let published = self.published.lock();
+        let is_stranger = self.is_stranger(hello, self.config.server_id);
+        let mut published = self.published.lock();
+        if published.foreign.contains(server) {
+            if self.policy.has_reconfig && !self.config.servers.contains_key(&server) {
+                published.foreign.accept_caller(server, &spec);
+                self.mark_stale();
+            }
+            return;
+        }
+        let claim = ostler_node::membership_claim(&hello.from.members);
+        if !identity::follows_announcement(
+            published.version,
+            claim,
+            published.members.contains(&server),
+            is_stranger,
+        ) {
+            return;
+        }
         let dialed = published.targets.iter().find(|target| target.server_id == server);
         if dialed.is_some_and(|target| addresses.iter().all(|address| target.addresses.contains(address))) {
             return;
@@ -221,6 +351,28 @@ impl KnownServers for PeerAddressBook {
         drop(published);
         self.announced.lock().insert(server, addresses);
         self.mark_stale();
+    }
+
+    fn admits(&self, server_id: ServerId, location: Location) -> bool {
+        let published = self.published.lock();
+        let line = published.lines.get(&server_id).or(self.config.servers.get(&server_id));
+        identity::admits(
+            location,
+            line.is_some_and(|line| !line.votes()) || self.policy.from_any_address.contains(&server_id),
+        )
+    }
+
+    fn is_stranger(&self, hello: &Hello, dialed: ServerId) -> bool {
+        let theirs = ostler_node::announced_lines(hello.from.server_id, &hello.from.members);
+        let published = self.published.lock();
+        // A single line cannot tell another ensemble from the one that has grown out of it.
+        let mut ours =
+            [&self.config.servers, &published.lines].into_iter().filter(|it| it.len() > 1).peekable();
+        ours.peek().is_some() && ours.all(|ours| identity::is_stranger(dialed, theirs.clone(), ours))
+    }
+
+    fn has_leader(&self) -> bool {
+        self.has_leader.load(Ordering::Relaxed)
     }
 
     fn homes(&self, server_id: ServerId) -> Vec<PeerAddress> {
@@ -407,7 +559,9 @@ pub(crate) mod tests {
 
         address_book.set_state(state_with(&lines, 3));
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")]);
-        call(3, &format!("{elsewhere}:9"));
+        call(3, &format!("{elsewhere}:9,version=0"));
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")], "no later membership has moved it");
+        call(3, &format!("{elsewhere}:9,version=900000000"));
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
         address_book.set_state(state_with(&lines[..2], 2));
         assert_eq!(dialed(), only_b);
@@ -468,6 +622,18 @@ pub(crate) mod tests {
         two.peers.set_targets(Vec::new());
         two.peers.set_targets(vec![moved]);
         assert_eq!(ostler_node::own_line(&two.wait_up(1).from.members), Some(spec(&lines[0])));
+    }
+
+    #[test]
+    fn a_host_that_a_server_has_left_is_no_longer_dialed() {
+        let address_book =
+            address_book().with_policy(PeerPolicy { has_reconfig: true, ..PeerPolicy::default() });
+        let (mut targets, mut hosts) = (Vec::new(), BTreeSet::new());
+        for (line, expected) in [("b:1:9", "2 b:1"), ("b:2:9", "2 b:2 b:1"), ("x:1:9", "2 x:1")] {
+            targets = address_book.targets(Some([(2.into(), vec![spec(line)])].into()), &[], &targets);
+            address_book.remove_former_hosts(&mut targets[0], &[spec(line)], &mut hosts);
+            assert_eq!(shown(&targets), [expected]);
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Runs [`ostler_node::LinesWatch`]: writes its records, and logs and publishes its notice.
 
+use std::thread::JoinHandle;
+
 use ostler_config::ServerConfig;
 use ostler_datadir::recovery;
 use ostler_engine::{Core, SharedState};
@@ -12,6 +14,8 @@ pub struct LinesTask {
     watch: LinesWatch,
     admits_prospects: bool,
     paths: DataPaths,
+    /// The thread that writes the last record.
+    writer: Option<JoinHandle<()>>,
 }
 
 /// Whether a server that is no member can authenticate. The secret that the servers generate is given only to members.
@@ -21,18 +25,20 @@ pub(crate) fn has_configured_secret(config: &ServerConfig) -> bool {
 
 impl LinesTask {
     /// Returns `None` without server lines.
-    pub fn open(config: &ServerConfig, now: MonoTime) -> Option<LinesTask> {
+    pub fn open(config: &ServerConfig, core: &mut Core, now: MonoTime) -> Option<LinesTask> {
         let (ensemble, paths) = (config.ensemble.as_ref()?, recovery::data_paths(&config.data));
         let settings = LinesSettings {
             server: ensemble.server_id,
             lines: ensemble.servers.clone(),
             follows_edits: !config.reconfig_enabled,
             is_migration_trial: config.sessions.is_migration_trial,
+            is_empty: core.status().membership.voters.is_empty(),
         };
         Some(LinesTask {
-            watch: LinesWatch::open(settings, &paths, &mut warn, now),
+            watch: LinesWatch::open(settings, core, &paths, &mut warn, now),
             admits_prospects: has_configured_secret(config) && !config.sessions.is_migration_trial,
             paths,
+            writer: None,
         })
     }
 
@@ -47,28 +53,36 @@ impl LinesTask {
         faults: &Faults,
         now: MonoTime,
     ) {
-        if !self.watch.is_due(now) {
+        if !self.watch.is_due(core, now) {
             return;
         }
         for record in self.watch.check(core, state, now) {
             // The core must not wait for a disk.
             let (paths, thread) =
                 (self.paths.clone(), std::thread::Builder::new().name("ostler-lines".to_owned()));
-            if let Err(error) = thread.spawn(move || record.write(&paths).unwrap_or_else(warn)) {
-                warn(error);
-            }
+            let previous = self.writer.take();
+            let write = move || {
+                let _ = previous.map(JoinHandle::join);
+                record.write(&paths).unwrap_or_else(warn);
+            };
+            self.writer = thread.spawn(write).map_err(warn).ok();
         }
         let notice = self.watch.notice();
-        if notice != faults.lines_notice().as_deref() {
+        if faults.set_lines_notice(notice) {
             match notice {
                 Some(notice) => tracing::warn!("{notice}"),
                 None => tracing::info!("the server.N lines match the members"),
             }
-            faults.set_lines_notice(notice.map(str::to_owned));
         }
     }
 }
 
+impl Drop for LinesTask {
+    fn drop(&mut self) {
+        let _ = self.writer.take().map(JoinHandle::join);
+    }
+}
+
 fn warn(error: impl std::fmt::Display) {
-    tracing::warn!(%error, "cannot keep track of edits to the server.N lines");
+    tracing::warn!(%error, "cannot keep track of edits to the server.N lines, or of conflicts with their servers");
 }

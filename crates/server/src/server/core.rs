@@ -79,7 +79,9 @@ impl Consensus {
                 .with_random_first_boot(ostler_platform::random::random_id());
         let settings = core_settings(config, shared, NodeId(identity.node_id), adopts_all_lines);
         let frontends = workers.workers.len();
-        let core = Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());
+        let mut core =
+            Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());
+        let lines = LinesTask::open(config, &mut core, clock::now());
         let status = Arc::new(Mutex::new(core.status()));
         let stats = Arc::new(CoreStats::default());
         let (membership, membership_writer) = membership_writer::watch(config, server_id(config));
@@ -102,7 +104,7 @@ impl Consensus {
             rejoin: Rejoin::new(config)?,
             serving: serving_sender,
         });
-        core.watch_lines(LinesTask::open(config, clock::now()));
+        core.watch_lines(lines);
         Ok(Consensus { core, membership_writer, serving, status, stats })
     }
 }

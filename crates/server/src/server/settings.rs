@@ -203,8 +203,11 @@ pub(super) fn adopts_all_lines(
     config: &ServerConfig,
     data: &ostler_node::Recovered,
 ) -> Result<bool, RecoveryError> {
-    let may_add_voters =
-        config.reconfig_enabled && config.ensemble.as_ref().is_some_and(|it| it.has_other_voters());
+    // The file has a later version than the data if the disk was rolled back to before the others were added.
+    let members = data.state.membership();
+    let is_outdated = |version| members.members.len() == 1 && version > members.version;
+    let may_add_voters = config.reconfig_enabled
+        && config.ensemble.as_ref().is_some_and(|it| it.has_other_voters() && !is_outdated(it.version));
     let is_declared =
         ostler_datadir::recovery::data_paths(&config.data).is_declared_only_member(data, may_add_voters)?;
     Ok(!is_declared)

@@ -3,6 +3,7 @@
 mod boot;
 mod epoch;
 mod forwarding;
+mod identity;
 mod lagging_disk;
 mod lease;
 mod timeout;

@@ -48,7 +48,7 @@ pub(super) struct MemberStatus {
     /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
-    /// Whether the server waits for the expansion of a single server, and not for a quorum.
+    /// Whether the server waits for the expansion of a single server or is at the wrong address, and does not just lack a quorum.
     pub(super) is_expanding: bool,
     /// The cause and the remedy, if the server is not serving. Releases before 0.4.0 report none.
     pub(super) reason: Option<String>,
@@ -86,7 +86,8 @@ impl MemberStatus {
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
-            is_expanding: status.expansion.is_some(),
+            is_expanding: status.expansion.is_some()
+                || context.server.resources.faults().isolation().is_some(),
             reason: mode.is_none().then(|| Unavailability::of(&context.server).reason),
             backup: metrics.backups().map(|backups| backups.state()),
         }

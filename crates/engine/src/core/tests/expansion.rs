@@ -91,20 +91,38 @@ fn a_server_that_has_not_answered_counts_for_no_majority() {
 }
 
 #[test]
-fn a_listed_voter_of_another_cluster_prevents_service_and_admissions_while_it_runs() {
+fn a_listed_voter_of_another_cluster_prevents_service_and_admissions_until_it_is_empty() {
     for adopts_all_lines in [true, false] {
         let mut world = restarted_with(3, adopts_all_lines);
         start_next(&mut world);
-        for _ in 0..8 {
-            pass(&mut world, Millis(500));
-            let now = world.now;
-            world.core(1).peer_in_other_cluster(3.into(), now);
-        }
+        let now = world.now;
+        world.core(1).peer_in_other_cluster(3.into(), false, now);
+        pass(&mut world, Millis(20_000));
         let status = world.core(1).status();
         assert_eq!(status.expansion, Some(Expansion::OtherCluster(vec![3.into()])));
         assert_eq!((status.membership.learners, serving(&world)), (vec![], vec![false, false]));
-        pass(&mut world, Millis(6_000));
+        world.core(1).peer_without_cluster(3.into());
+        pass(&mut world, Millis(3_000));
         assert_eq!(serving(&world), [true, adopts_all_lines]);
+    }
+}
+
+#[test]
+fn another_leader_stops_a_server_that_serves_alone_but_no_majority() {
+    for (has_majority, has_leader, serves) in [(false, false, true), (false, true, false), (true, true, true)]
+    {
+        let mut world = restarted_with(3, has_majority);
+        start_next(&mut world);
+        pass(&mut world, Millis(3_000));
+        let now = world.now;
+        world.core(1).peer_in_other_cluster(3.into(), has_leader, now);
+        let holds_lease = |world: &World| world.cores[0].lease.holds_for_all(world.now);
+        assert_eq!(holds_lease(&world), serves);
+        pass(&mut world, Millis(20_000));
+        assert_eq!(holds_lease(&world), serves);
+        world.core(1).peer_without_cluster(3.into());
+        pass(&mut world, Millis(200));
+        assert!(holds_lease(&world));
     }
 }
 

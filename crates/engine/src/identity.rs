@@ -1,0 +1,168 @@
+//! The rule that decides whether a server may contact others, vote and serve (decision 28).
+//!
+//! A copy of a server has its ids, its data and its secret. So the rule reads only the server's file, its stored state, and what
+//! was found at the addresses of its peers. It reads no clock. The rows are those of the table in the decision.
+
+use std::collections::BTreeMap;
+
+use ostler_tree::{Membership, ServerLines, State};
+use ostler_types::member::{PeerAddress, ServerSpec};
+use ostler_types::{NodeId, ServerId, Zxid};
+
+/// Where a process that claims to be a server was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// It has answered at the server's address, or offers connections from there while no process answers.
+    Listed,
+    /// It offers connections from another address while no process answers at the server's.
+    Elsewhere,
+    /// It has only dialed this server.
+    Unknown,
+}
+
+/// A peer's statement about the membership that it has applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MembershipClaim {
+    pub version: Zxid,
+    pub is_voter: bool,
+}
+
+/// Evidence that a cluster without a majority of its own is not the only one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conflict {
+    /// A listed voter belongs to another cluster, or has a copy of this server's data.
+    OtherCluster,
+    /// A server of this cluster has a membership that this server, the only voter by its own data, has never decided.
+    NewerMembership,
+}
+
+pub type Conflicts = BTreeMap<ServerId, Conflict>;
+
+/// Whether two lines have a quorum address in common.
+pub fn share_address(a: &ServerSpec, b: &ServerSpec) -> bool {
+    let is_same = |a: &PeerAddress, b: &PeerAddress| {
+        a.quorum_port == b.quorum_port && a.host.eq_ignore_ascii_case(&b.host)
+    };
+    a.addresses.iter().any(|a| b.addresses.iter().any(|b| is_same(a, b)))
+}
+
+/// Row 1: whether the file of the server `own` leads to the stored members. Otherwise their addresses may be those of the original
+/// of a copy.
+pub fn leads_to(own: ServerId, file: &ServerLines, members: &ServerLines) -> bool {
+    let (same, moved) = compare(file, members);
+    same.iter().any(|&server| server != own) && moved.len() <= same.len()
+}
+
+/// Row 2: whether a peer with the lines `theirs` belongs to an ensemble that shares only the address of `dialed` with this one.
+pub fn is_stranger(dialed: ServerId, mut theirs: ServerLines, ours: &ServerLines) -> bool {
+    theirs.retain(|&server, line| server != dialed && !line.has_wildcard());
+    let (same, moved) = compare(&theirs, ours);
+    // A new server may list only itself and one member.
+    same.is_empty() && (!moved.is_empty() || theirs.len() > 1)
+}
+
+/// Row 3: whether to dial the address that a peer announces for itself. Releases before 0.6.0 make no claim.
+pub fn follows_announcement(
+    version: Zxid,
+    claim: Option<MembershipClaim>,
+    is_member: bool,
+    is_stranger: bool,
+) -> bool {
+    claim.is_none_or(|claim| claim.version > version) || !is_member && !is_stranger
+}
+
+/// Row 4: whether to read the messages of a process as those of the server that it claims to be.
+pub fn admits(location: Location, may_be_elsewhere: bool) -> bool {
+    location == Location::Listed || location == Location::Elsewhere && may_be_elsewhere
+}
+
+/// Row 6: whether the claim of the node `peer` shows that the data of the node `own`, which started as the only voter, is an old copy.
+pub fn is_outdated(
+    own: NodeId,
+    state: &State,
+    (server, peer): (ServerId, NodeId),
+    claim: MembershipClaim,
+) -> bool {
+    let members = state.membership();
+    // A server that has become standalone has no version, unlike the servers that it has removed.
+    let version = if members.members.is_empty() { state.last_zxid() } else { members.version };
+    // An old copy that adopts its lines again can reach the version that the original got for the same step.
+    let is_expanding =
+        members.members.len() > 1 && members.pending.is_none() && members.voters_short_of_majority() > 0;
+    members.voters.iter().all(|&voter| voter == own)
+        && !members.learners.contains(&peer)
+        && (claim.version > version
+            || claim.is_voter && is_expanding && members.lines().contains_key(&server))
+}
+
+/// Rows 6 and 7: whether a conflict keeps the servers of a cluster with these members from serving. A disk belongs to one cluster,
+/// so a majority of the listed voters is proof against any other.
+pub fn yields_to(conflict: Conflict, members: &Membership, is_listed_voter: bool) -> bool {
+    match conflict {
+        Conflict::NewerMembership => members.voters.len() <= 1,
+        Conflict::OtherCluster => {
+            is_listed_voter && (members.members.len() <= 1 || members.voters_short_of_majority() > 0)
+        }
+    }
+}
+
+/// Returns the servers that both lists have at the same address, and those that they have at different ones.
+fn compare(a: &ServerLines, b: &ServerLines) -> (Vec<ServerId>, Vec<ServerId>) {
+    let is_comparable =
+        |server: &ServerId| [a, b].iter().all(|it| it.get(server).is_some_and(|line| !line.has_wildcard()));
+    a.keys().copied().filter(is_comparable).partition(|server| share_address(&a[server], &b[server]))
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::Member;
+
+    use super::*;
+
+    /// One host for each server from 1 on, or `-` for no line.
+    fn lines(hosts: &str) -> ServerLines {
+        let listed = (1..=u8::MAX).zip(hosts.split(' ')).filter(|&(_, host)| host != "-");
+        listed.map(|(id, host)| (id.into(), ServerSpec::parse(&format!("{host}:1:2")).unwrap())).collect()
+    }
+
+    #[test]
+    fn a_file_leads_to_the_members_if_it_names_another_and_most_lines_agree() {
+        for file in ["a b c", "A B C", "0.0.0.0 b c", "x b c", "a b z", "a b", "x b", "a b c d e"] {
+            assert!(leads_to(1.into(), &lines(file), &lines("a b c")), "{file}");
+        }
+        for file in ["a", "x", "0.0.0.0", "x y z", "a y z", "x y c", "a - - d e", "b c a"] {
+            assert!(!leads_to(1.into(), &lines(file), &lines("a b c")), "{file}");
+        }
+    }
+
+    #[test]
+    fn ensembles_that_share_only_the_dialed_address_are_strangers() {
+        let is_stranger = |theirs| is_stranger(3.into(), lines(theirs), &lines("a b c"));
+        assert_eq!(["x y c", "x - c", "- - c d e"].map(is_stranger), [true; 3]);
+        assert_eq!(["a y c", "0.0.0.0 - c", "- - c d", "-"].map(is_stranger), [false; 4]);
+    }
+
+    #[test]
+    fn a_sole_voter_is_outdated_by_a_later_membership_but_not_by_a_removed_server() {
+        // For an earlier, the same and a later version.
+        for (hosts, voters, expected) in [
+            ("a", 1, [false, false, true]),
+            ("a b", 1, [false, false, true]),
+            ("a b c", 1, [true; 3]),
+            ("a b c", 2, [false; 3]),
+        ] {
+            let member =
+                |(node, (id, spec))| (id, Member { node: (node <= voters).then_some(NodeId(node)), spec });
+            let members = (1..).zip(lines(hosts)).map(member).collect();
+            let state = State::bootstrapped(7, members, (1..=voters).map(NodeId).collect(), 1);
+            let members = state.membership();
+            let claims = [-1, 0, 1]
+                .map(|by| MembershipClaim { version: Zxid(members.version.0 + by), is_voter: true });
+            assert_eq!(
+                claims.map(|claim| is_outdated(NodeId(1), &state, (3.into(), NodeId(3)), claim)),
+                expected,
+                "{hosts}"
+            );
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Ties each server to the process that was found at its address (decision 28).
+//!
+//! A copy of a server can dial in its name and prove its secret, but does not answer at its address. Both ends need an answer to
+//! find each other, so a connection is not refused for this. It stays unread instead.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::net::IpAddr;
+
+use ostler_engine::identity::Location;
+use ostler_types::ServerId;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::handshake::HANDSHAKE_TIMEOUT;
+use crate::hello::{Myself, Refusal, RefusalCode};
+use crate::shared::Shared;
+
+#[derive(Default)]
+pub(crate) struct Located {
+    /// The incarnation that last answered the dialer of each server.
+    by_server: RefCell<HashMap<ServerId, u64>>,
+    changed: Notify,
+}
+
+impl Located {
+    pub fn forget(&self, server_id: ServerId) {
+        self.by_server.borrow_mut().remove(&server_id);
+    }
+}
+
+impl Shared {
+    /// Records the process that has answered a server's dialer, and closes the link from the one before it.
+    pub(crate) fn locate(&self, peer: &Myself) {
+        self.located.by_server.borrow_mut().insert(peer.server_id, peer.incarnation);
+        self.connected.borrow_mut().close_other_process(peer);
+        self.located.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
+        self.located.by_server.borrow().get(&peer.server_id) == Some(&peer.incarnation)
+            || self.membership.admits(peer.server_id, Location::Unknown)
+    }
+
+    /// Gives the dialer the time to find a process that has connected. Returns whether its messages may be read.
+    pub(crate) async fn wait_until_admitted(&self, peer: &Myself) -> bool {
+        let admitted = async {
+            while !self.is_admitted(peer) {
+                self.located.changed.notified().await;
+            }
+        };
+        timeout(HANDSHAKE_TIMEOUT, admitted).await.is_ok()
+    }
+
+    /// Checks an offer from `source`. A process that is not dialed makes offers, so this refusal also tells a copy the cause.
+    pub(crate) fn check_offer(&self, peer: &Myself, source: IpAddr) -> Result<(), Refusal> {
+        let (mine, theirs, source) = (self.server_id(), peer.server_id, source.to_canonical());
+        let (cause, setting) = match self.offers.location(peer, source) {
+            Some(location) if !self.membership.admits(theirs, location) => (
+                "where no server answers",
+                format!(
+                    ". If it can only dial out, as behind NAT, set quorum.acceptFromAnyAddress={theirs} on the other servers"
+                ),
+            ),
+            None if self.links.linked.lock().contains_key(&theirs) && !self.is_admitted(peer) => {
+                ("where another process answers", String::new())
+            }
+            _ => return Ok(()),
+        };
+        let reason = format!(
+            "a process at {source} runs as server {theirs}, but has no vote: it is not at the address that server {mine} \
+             has for it, {cause}; if it is a copy, stop it. If the server has moved, change its address with reconfig or \
+             in the server.N lines of the others{setting}"
+        );
+        Err(Refusal { code: RefusalCode::Unreachable, reason })
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ostler_fairness::{Applicant, Meters};
 use ostler_tree::{Settings, SizeLimits, Tenant, TenantWrite};
 use ostler_types::time::Millis;
 use ostler_types::{ErrorCode, WatcherKind};
@@ -70,6 +71,24 @@ fn a_session_beyond_the_limit_is_refused_in_the_subtree_until_a_place_is_free() 
     assert!(is_refused(&mut world, second.peer, &get("/a", false)));
     world.cut(older.peer);
     world.must(second.peer, &get("/a", false));
+}
+
+#[test]
+fn an_outdated_refusal_does_not_keep_a_session_from_its_lock() {
+    let mut world = world();
+    add(&mut world, Tenant { max_sessions: Some(1), ..tenant() });
+    let [holder, waiter] = [0, 1].map(|frontend| world.connect(frontend, 40_000));
+    world.must(holder.peer, &create("/a/lock", 1));
+    world.cut(holder.peer);
+    world.must(waiter.peer, &get("/a/lock", true));
+    let elsewhere = Meters::default();
+    let applicant = Applicant { session: holder.id, timeout: Millis(40_000), may_be_member: false };
+    assert!(!elsewhere.open("a").admit(applicant, Some(0), world.now));
+    let (_, refusals) = elsewhere.take_reports(world.now);
+    assert_eq!(refusals.len(), 1);
+    world.ensemble.sharing().meters.record_refusals(refusals, world.now);
+    let holder = world.resume(0, &holder).unwrap();
+    world.must(holder.peer, &delete("/a/lock"));
 }
 
 #[test]

@@ -266,12 +266,19 @@ impl TenantView {
         charges
     }
 
-    fn join(&self, connection: &mut Connection, tenant: &Tenant, meters: &Meters, now: MonoTime) -> bool {
+    fn join(
+        &self,
+        connection: &mut Connection,
+        tenant: &Tenant,
+        is_exempt: bool,
+        meters: &Meters,
+        now: MonoTime,
+    ) -> bool {
         let created = connection.tenants_at_creation.0;
         let may_be_member = self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
         let applicant =
             Applicant { session: connection.session, timeout: connection.timeout_ms.into(), may_be_member };
-        let limit = tenant.max_sessions.filter(|_| !connection.is_super());
+        let limit = tenant.max_sessions.filter(|_| !is_exempt && !connection.is_super());
         connection
             .tenancy
             .get_or_insert_default()
@@ -312,9 +319,11 @@ impl Frontend {
             self.flow.accounts.assign(&mut connection.holder, tenant.as_deref(), connection.peer.ip(), path);
             *current = tenant;
         }
-        let has_places = charges
-            .values()
-            .all(|(tenant, _)| self.join_tenant(id, tenant, now) || self.delay_for_place(id, tenant, now));
+        let has_places = charges.values().all(|(tenant, _)| {
+            self.join_tenant(id, tenant, now)
+                || state.is_some_and(|state| self.join_as_owner(id, tenant, state, now))
+                || self.delay_for_place(id, tenant, now)
+        });
         if has_places { Clearance::Serve } else { Clearance::Refuse }
     }
 
@@ -343,7 +352,28 @@ impl Frontend {
 
     /// Counts a session for a tenant. Returns `false` if the tenant has too many.
     pub(in crate::frontend) fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
-        self.tenants.join(&mut self.connections[id], tenant, &self.settings.ensemble.sharing().meters, now)
+        self.tenants.join(
+            &mut self.connections[id],
+            tenant,
+            false,
+            &self.settings.ensemble.sharing().meters,
+            now,
+        )
+    }
+
+    /// Counts a session beyond the limit if it has an ephemeral znode in the tenant. Another server has admitted it then, and
+    /// the sessions that have the places may be waiting for its lock.
+    fn join_as_owner(&mut self, id: ConnId, tenant: &Tenant, state: &State, now: MonoTime) -> bool {
+        let connection = &mut self.connections[id];
+        let is_inside = |path: &String| {
+            let found = connection
+                .tenancy
+                .as_ref()
+                .and_then(|tenancy| tenancy.tenant_of(path, &self.tenants.tenants));
+            found.is_some_and(|found| found.name == tenant.name)
+        };
+        state.ephemerals_of(connection.session).iter().any(is_inside)
+            && self.tenants.join(connection, tenant, true, &self.settings.ensemble.sharing().meters, now)
     }
 
     /// Checks the tenants' shares of scarce memory, and for a stock client also their size limits.

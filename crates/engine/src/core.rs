@@ -916,7 +916,9 @@ impl Core {
             if known.0.is_some() || known.1 != had.1 {
                 self.campaigns = None;
             }
-            if known.1 != had.1 {
+            if known.1 != had.1
+                && self.links.values().all(|link| link.version >= crate::peer::FULL_GRACE_VERSION)
+            {
                 self.lease.begin_term(now);
             }
             // Other servers forward their commands again when they learn of the change.

@@ -15,6 +15,8 @@ use crate::service::{ServiceFrame, put_ms};
 pub const VERSION: u16 = 10;
 /// First version that supports the feature level [`Settings::BOUNDED_COUNTERS`].
 pub(crate) const BOUNDED_COUNTERS_VERSION: u16 = 10;
+/// First version in which a new leader grants every session more than its timeout.
+pub(crate) const FULL_GRACE_VERSION: u16 = 10;
 /// First version in which servers report the sessions that they refuse at a tenant's limit.
 pub(crate) const REFUSALS_VERSION: u16 = 10;
 /// First version in which a leader announces the entries that a majority has received.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use ostler_client::{Client, CreateMode, CreateOptions, Stat, Version};
 
-use super::failure::{At, Failure, Result};
+use super::failure::{Failure, Result};
 use super::subtree::absolute;
 use crate::random_text::random_text;
 use crate::restore_subtree::parent;
@@ -32,7 +32,11 @@ pub(super) struct SequenceNumbers {
     parents: BTreeMap<String, Parent>,
 }
 
+#[derive(Default)]
 struct Parent {
+    /// The next number of the original, if its Stat is known.
+    original: u32,
+    children: u32,
     /// No sequential child has this number or a higher one.
     end: u32,
     /// The number after that of the last sequential child.
@@ -56,9 +60,13 @@ impl SequenceNumbers {
         if self.args.reset_counters {
             return;
         }
-        let ending_at = |end| Parent { end, next: 0, sequential_children: 0, other_children: 0 };
-        if let Some(stat) = stat.filter(|stat| stat.num_children > 0) {
-            self.parents.insert(path.to_owned(), ending_at(stat.cversion.cast_unsigned()));
+        let ending_at = |end| Parent { end, ..Parent::default() };
+        // An empty root has the cversion -1.
+        if let Some(stat) = stat.filter(|stat| stat.num_children > 0 || ![0, -1].contains(&stat.cversion)) {
+            self.parents.insert(
+                path.to_owned(),
+                Parent { original: next_number(stat), ..ending_at(stat.cversion.cast_unsigned()) },
+            );
         }
         let digits = &path[path.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
         let number = digits.len().checked_sub(10).and_then(|at| digits[at..].parse::<u32>().ok());
@@ -66,6 +74,7 @@ impl SequenceNumbers {
         let number = number.filter(|_| stat.is_some() || digits.len() == 10);
         let Some(parent) = parent(path) else { return };
         let parent = self.parents.entry(parent.to_owned()).or_insert_with(|| ending_at(LIKELY_END));
+        parent.children += 1;
         if let Some(number) = number.filter(|&number| number < parent.end) {
             parent.next = parent.next.max(number + 1);
             parent.sequential_children += 1;
@@ -87,27 +96,52 @@ impl SequenceNumbers {
         }
     }
 
-    /// Advances the counters of the finished copy. Other clients cannot read the temporary children.
+    /// Advances the counters of the finished copy past its names, and within the limit to those of the original.
     pub(super) async fn advance(&self, client: &Client) -> Result<()> {
-        for (path, parent) in self.parents.iter().filter(|(_, parent)| parent.gap() > 0) {
-            let Some(stat) = client.exists(path).await.at(path)? else { continue };
-            let child = absolute(&format!("/{}", random_text()?), path);
-            let mut left = parent.next.saturating_sub(next_number(&stat)) as usize;
-            while left > 0 {
-                let count = left.min(REQUEST_BYTES.div_ceil(2 * child.len() + 64));
-                let multi = (0..count).fold(client.multi(), |multi, _| {
-                    multi
-                        .create(&child, b"", CreateOptions::new(CreateMode::Persistent))
-                        .delete(&child, Version::Any)
-                });
-                multi.commit().await.map_err(|error| {
-                    Failure::Message(format!("the znodes were written, but new sequential names in {path} may be lower than the copied ones: {error}"))
-                })?;
-                left -= count;
+        let mut spare =
+            MAX_SKIPPED.saturating_sub(self.parents.values().map(|parent| u64::from(parent.gap())).sum());
+        let (name, mut failures) = (format!("/{}", random_text()?), Vec::new());
+        for (path, parent) in &self.parents {
+            let needed = parent.children + parent.gap();
+            let left = spare.checked_sub(parent.original.saturating_sub(needed).into());
+            let next = if left.is_some() { needed.max(parent.original) } else { needed };
+            spare = left.unwrap_or(spare);
+            let skipped = if next > parent.children {
+                skip_to(client, path, &absolute(&name, path), next).await
+            } else {
+                Ok(())
+            };
+            match skipped {
+                Err(error) if parent.gap() > 0 => failures.push(format!("{path} ({error})")),
+                Ok(()) if left.is_some() => {}
+                _ => eprintln!(
+                    "warning: new sequential names in {path:?} may repeat those of the original's deleted children"
+                ),
             }
         }
-        Ok(())
+        if failures.is_empty() {
+            return Ok(());
+        }
+        let parents = failures.join(", ");
+        Err(Failure::Message(format!(
+            "the znodes were written, but new sequential names may be lower than the copied ones in {parents}"
+        )))
     }
+}
+
+/// Creates and deletes `child` until its parent's next number is `next`. Other clients cannot read it.
+async fn skip_to(client: &Client, parent: &str, child: &str, next: u32) -> std::result::Result<(), String> {
+    let Some(stat) = client.exists(parent).await.map_err(|error| error.to_string())? else { return Ok(()) };
+    let mut left = next.saturating_sub(next_number(&stat)) as usize;
+    while left > 0 {
+        let count = left.min(REQUEST_BYTES.div_ceil(2 * child.len() + 64));
+        let multi = (0..count).fold(client.multi(), |multi, _| {
+            multi.create(child, b"", CreateOptions::new(CreateMode::Persistent)).delete(child, Version::Any)
+        });
+        multi.commit().await.map_err(|error| error.to_string())?;
+        left -= count;
+    }
+    Ok(())
 }
 
 impl Parent {
@@ -115,7 +149,7 @@ impl Parent {
         if self.other_children > self.sequential_children {
             0
         } else {
-            self.next.saturating_sub(self.sequential_children)
+            self.next.saturating_sub(self.children)
         }
     }
 }

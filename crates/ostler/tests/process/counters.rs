@@ -66,12 +66,27 @@ fn a_copy_continues_after_its_sequential_names_or_is_refused() {
             if is_refused {
                 shell(&server, &format!("{copy} {to} --reset-counters")).unwrap();
             }
-            let number = if is_refused { 2 } else { next + 1 };
+            // The export has no Stats, so it shows only the names.
+            let number = if is_refused { 2 } else { next + 2 - i32::from(to == "/b") };
             assert_eq!(
                 shell(&server, &format!("create -s {to}/n")),
                 Ok(format!("Created {to}/n{number:010}\n"))
             );
         }
+    }
+}
+
+#[test]
+fn a_copy_of_an_emptied_parent_keeps_its_counter_or_warns() {
+    for (next, expected) in [(700, 700), (5_000_000, 0)] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = with_counter(dir.path(), next);
+        let copied = run(&["shell", "--server", &server.address.to_string(), "cp", "-r", "/p", "/a"]);
+        assert_eq!(
+            (copied.status.success(), text(&copied.stderr).contains("may repeat")),
+            (true, next != expected)
+        );
+        assert_eq!(shell(&server, "create -s /a/n"), Ok(format!("Created /a/n{expected:010}\n")));
     }
 }
 

@@ -6,13 +6,15 @@ use std::path::Path;
 use ostler_server::config::{self, Overrides};
 use ostler_tree::Tenant;
 use ostler_types::member::ServerSpec;
+use ostler_values::jvm_flags::JvmFlags;
 
-/// The input is the configuration, and after a zero byte the dynamic file, and after another one `myid`. No real file is
+/// The input is the configuration, the dynamic file, `myid` and the JVM's options, with zero bytes between them. No real file is
 /// read.
 pub fn config(data: &[u8]) {
-    let mut parts = data.splitn(3, |byte| *byte == 0);
+    let mut parts = data.splitn(4, |byte| *byte == 0);
     let mut next = || parts.next().unwrap_or_default();
     let (file, dynamic, myid) = (next(), next(), next());
+    let jvm_flags = JvmFlags::parse(&String::from_utf8_lossy(next()), &[]);
     let read = |path: &Path| {
         if path.ends_with("myid") {
             Ok(myid.to_vec())
@@ -23,7 +25,8 @@ pub fn config(data: &[u8]) {
         }
     };
     // Without a file it may be given on the command line.
-    let overrides = Overrides { server_id: myid.is_empty().then_some(1.into()), ..Overrides::default() };
+    let overrides =
+        Overrides { server_id: myid.is_empty().then_some(1.into()), jvm_flags, ..Overrides::default() };
     match config::parse_with("zoo.cfg", Some(Path::new("/zoo.cfg")), file, &overrides, &read) {
         Ok(loaded) => {
             loaded.to_json();

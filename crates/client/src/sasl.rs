@@ -114,6 +114,22 @@ impl Login {
         self
     }
 
+    /// Checks that a login to `host` can begin. With Kerberos, this blocks while it gets a ticket.
+    ///
+    /// # Errors
+    /// Fails if there is no ticket.
+    pub fn check(&self, host: &str) -> io::Result<()> {
+        let mut session = ostler_sasl::ClientSession::new(
+            &self.credentials,
+            self.principal.as_deref().unwrap_or(host),
+            [0; 16],
+        );
+        match session.step(&[]) {
+            ostler_sasl::ClientStep::Failed(failure) => Err(io::Error::other(failure.to_string())),
+            _ => Ok(()),
+        }
+    }
+
     /// Wraps a transport so that its connections log in before use. [`Options::login`](crate::Options::login) does this
     /// for a client; call it directly for a [single connection](crate::connection).
     ///

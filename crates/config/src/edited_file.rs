@@ -42,11 +42,7 @@ impl Replaced {
         let text = text_of(&mut self.file)?;
         match text.strip_prefix(&self.merged[..]) {
             Some([]) => {}
-            Some(added) if !self.is_rewritten => {
-                let mut new = OpenOptions::new().append(true).open(&self.path)?;
-                new.write_all(added)?;
-                new.sync_all()?;
-            }
+            Some(added) if !self.is_rewritten && append(&self.path, added).is_ok() => {}
             _ => {
                 self.is_rewritten = true;
                 save_edit(&self.path, &text, "it was made at the same moment. Repeat it")?;
@@ -117,6 +113,12 @@ fn with_temporary<T>(
     // It no longer exists after a rename.
     let _ = fs::remove_file(&temporary);
     result.map_err(|error| file_error("write", path, error))
+}
+
+fn append(path: &Path, text: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new().append(true).open(path)?;
+    file.write_all(text)?;
+    file.sync_all()
 }
 
 fn text_of(file: &mut File) -> io::Result<Vec<u8>> {

@@ -2,6 +2,7 @@
 //! never reached the real file.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use ostler_types::member::ServerSpec;
@@ -65,7 +66,8 @@ pub(crate) fn use_members(
         loaded.config = load(&text)?.config;
         "these members, from an earlier release's zkServer.sh, replace the older server lines of the configuration"
     } else {
-        "ignored, because the server lines of the configuration have changed since; remove with-jvm-flags.cfg*"
+        "ignored, because the server lines of the configuration have changed since, or name no host; if these are the members, put \
+         their lines there. Then remove with-jvm-flags.cfg*"
     };
     loaded.notes.push(Note::new(&source, None, note.to_owned()));
     Ok(())
@@ -92,17 +94,30 @@ impl GeneratedCopy {
         let servers = |text: &[u8]| {
             Vec::from_iter(entries(text).into_iter().filter(|(key, _)| name_of(key) == "server.*"))
         };
+        let members = servers(&read(&self.dynamic).unwrap_or_default());
+        let members: Vec<_> =
+            members.iter().filter_map(|(key, line)| Some((key, ServerSpec::parse(line)?))).collect();
+        if own.servers.values().all(is_local) && !members.iter().all(|(_, line)| is_local(line)) {
+            return false;
+        }
         if own.dynamic_file.is_none() {
             return read(&with_suffix(&self.path, ".bak"))
                 .is_ok_and(|original| servers(&original) == servers(text));
         }
         // There is no backup of a file that was split already. Its lines must name one of the members.
-        servers(&read(&self.dynamic).unwrap_or_default()).iter().any(|(key, line)| {
+        members.iter().any(|(key, theirs)| {
             let ours = key.strip_prefix("server.").and_then(|id| own.servers.get(&id.parse().ok()?));
-            ours.zip(ServerSpec::parse(line))
-                .is_some_and(|(ours, theirs)| !ours.has_wildcard() && ours.addresses == theirs.addresses)
+            ours.is_some_and(|ours| !ours.has_wildcard() && ours.addresses == theirs.addresses)
         })
     }
+}
+
+/// Whether a line fits any host.
+fn is_local(line: &ServerSpec) -> bool {
+    let is_loopback = |host: &str| {
+        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    };
+    line.has_wildcard() || line.addresses.iter().all(|address| is_loopback(&address.host))
 }
 
 fn is_of_copy(file: &Path) -> bool {
@@ -159,7 +174,11 @@ mod tests {
                 configure(host);
                 assert_eq!(start(&file), 1);
             }
+            let backup = with_suffix(&copy, ".bak");
+            fs::copy(&file, &backup).unwrap();
+            assert_eq!(start(&file), 1, "any host may have had that line");
             configure("a");
+            fs::copy(&file, &backup).unwrap();
             let obstacle = with_suffix(&file, ".tmp");
             fs::create_dir(&obstacle).unwrap();
             assert_eq!((start(&file), copy.exists()), (2, true), "the file cannot be written");

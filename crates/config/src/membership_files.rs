@@ -73,8 +73,11 @@ impl MembershipFiles {
         let members: Vec<_> = members.into_iter().collect();
         let client_is_in_line =
             members.iter().any(|(id, spec)| *id == self.server_id && spec.client.is_some());
-        let dynamic =
-            write_beside(&file, &format!(".dynamic.{:x}", version.0), lines(members.into_iter()).as_bytes())?;
+        let dynamic = write_beside(
+            &file,
+            &format!(".dynamic.{:x}", version.0),
+            lines(members.iter().copied()).as_bytes(),
+        )?;
         for _ in 0..ATTEMPTS {
             let old = read(&file)?;
             let new = referring_to(&dynamic, &old, client_is_in_line)?;
@@ -85,9 +88,21 @@ impl MembershipFiles {
                 continue;
             }
             if !before.iter().any(|(key, _)| name_of(key) == "dynamicConfigFile") {
+                // A file that is deployed again may differ from its predecessor, also before the start.
+                if let Ok(earlier) = read(&edited_file::with_suffix(&file, ".bak")).map(|text| entries(&text))
+                {
+                    self.known.retain(|entry| earlier.contains(entry));
+                }
                 write_beside(&file, ".bak", &old)?;
             }
-            if let Some((key, _)) = before.difference(&after).find(|entry| !self.known.contains(entry)) {
+            let is_member = |(key, line): &(String, String)| {
+                members.iter().any(|&(id, spec)| {
+                    *key == format!("server.{id}") && ServerSpec::parse(line).as_ref() == Some(spec)
+                })
+            };
+            if let Some((key, _)) =
+                before.difference(&after).find(|entry| !self.known.contains(entry) && !is_member(entry))
+            {
                 save_edit(
                     &file,
                     &old,
@@ -97,9 +112,9 @@ impl MembershipFiles {
             let Some(replaced) = edited_file::replace(&file, &old, &new)? else { continue };
             self.replaced.push(replaced);
             self.known.extend(after.difference(&before).cloned());
-            self.merge_late_edits()?;
+            let merged = self.merge_late_edits();
             sync_parent(&file)?;
-            return remove_beside(&file, ".dynamic.next");
+            return remove_beside(&file, ".dynamic.next").and(merged);
         }
         Err(file_error("write", &file, io::Error::other("it is empty or keeps changing")))
     }
@@ -200,6 +215,12 @@ mod tests {
         fs::write(&file, &edited).unwrap();
         commit(3);
         assert_eq!(["", ".edited"].map(text), [format!("{kept}maxCnxns=9\n{}", reference(3)), edited]);
+
+        let deployed = format!("{OLD}\nserver.5=e:1:2");
+        fs::write(&file, &deployed).unwrap();
+        let mut restarted = MembershipFiles { known: entries(deployed.as_bytes()), ..files_of(&file) };
+        restarted.commit([(1.into(), &one)], Zxid(4)).unwrap();
+        assert_eq!(text(".edited"), deployed);
     }
 
     #[test]

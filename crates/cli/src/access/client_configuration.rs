@@ -80,12 +80,7 @@ pub(super) fn read(path: Option<&Path>, flags: &JvmFlags) -> Result<ClientConfig
 
 fn parse(path: &Path, text: &[u8], flags: &JvmFlags) -> Result<ClientConfiguration, AccessError> {
     let mut reader = Reader { path, given: BTreeMap::new(), problems: Vec::new(), warnings: Vec::new() };
-    // The others are for the JVM, or for the server that shares `JVMFLAGS`.
-    for (key, value) in &flags.properties {
-        reader.given.extend(
-            name_of(key).map(|name| (name, Given { line: None, key: key.clone(), value: value.clone() })),
-        );
-    }
+    reader.add_flags(flags);
     reader.add_file(text);
     let (tls, login) = (reader.tls(), reader.login());
     let servers = reader
@@ -138,6 +133,22 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Most unknown properties are for the JVM, or for the server that shares `JVMFLAGS`.
+    fn add_flags(&mut self, flags: &JvmFlags) {
+        self.problems.extend(flags.has_joined_secret.then(|| (None, jvm_flags::JOINED.to_owned())));
+        for (key, value) in flags.properties.iter().filter(|(key, _)| !key.contains("quorum")) {
+            match suggest(key).filter(|_| name_of(key).is_none()) {
+                Some(near) if !near.starts_with("ostler.") => {
+                    self.warnings.push(
+                        self.at(None, &format!("{key}: unknown setting, ignored; did you mean {near}?")),
+                    );
+                }
+                None if name_of(key).is_none() => {}
+                _ => self.add(Given { line: None, key: key.clone(), value: value.clone() }),
+            }
+        }
+    }
+
     fn add_file(&mut self, text: &[u8]) {
         let mut entries = properties::parse(text);
         let joined = secrets::conceal(
@@ -409,5 +420,16 @@ mod tests {
         let mine = format!("{named}zookeeper.sasl.clientconfig=Mine\n");
         assert_eq!(logs_in(&mine, ""), Ok(true));
         assert_eq!(logs_in(&format!("{mine}zookeeper.sasl.client=false"), ""), Ok(false));
+    }
+
+    #[test]
+    fn a_misspelt_property_is_reported() {
+        assert!(with_flags("", "-Dostler.servers=lab").unwrap_err().contains("did you mean ostler.server?"));
+        let found = with_flags(
+            "",
+            "-Dzookeeper.client.secur=true -Dzookeeper.ssl.quorum.keyStore.location=k -Dostler.tickMs=9",
+        );
+        let [warning] = &found.unwrap().warnings[..] else { panic!() };
+        assert!(warning.ends_with("did you mean zookeeper.client.secure?"), "{warning}");
     }
 }

@@ -31,7 +31,7 @@ impl LoginSettings {
                 Ok(Some(Arc::new(LoggingIn { settings: self.clone(), login, transport: transport.clone() })))
             }
             Err(error) if self.is_optional => {
-                eprintln!("warning: continuing without a SASL login: {error}");
+                warn(&error);
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -57,6 +57,13 @@ struct LoggingIn {
 impl Transport for LoggingIn {
     fn connect(&self, server: &ServerAddress) -> Connecting {
         let login = self.login.clone().server_principal(&self.settings.principal_of(&server.host));
+        if self.settings.is_optional && login.check(&server.host).inspect_err(warn).is_err() {
+            return self.transport.connect(server);
+        }
         login.over(self.transport.clone()).connect(server)
     }
+}
+
+fn warn(error: &impl std::error::Error) {
+    eprintln!("warning: continuing without a SASL login: {error}");
 }

@@ -1,6 +1,6 @@
 //! Reads `-D` options as settings.
 
-use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
+use ostler_values::jvm_flags::{JAAS_FILE, JOINED, JvmFlags, KRB5_CONF};
 
 use super::{Origin, RawSetting, Reader, printable};
 
@@ -43,6 +43,9 @@ pub(crate) fn settings(flags: &JvmFlags) -> impl Iterator<Item = &(String, Strin
 pub(crate) fn read(reader: &mut Reader, flags: &JvmFlags) {
     for (key, value) in settings(flags) {
         reader.add(RawSetting::new(Origin::Property, key, value));
+    }
+    if flags.has_joined_secret {
+        reader.problem_at(Origin::Property, JOINED.to_owned());
     }
     let of_java =
         flags.properties.iter().filter(|(key, _)| is_of_java(key)).map(|(key, _)| format!("-D{key}"));

@@ -15,7 +15,7 @@ use crate::zookeeper::jvm::Jvm;
 const JVM_ONLY: [&str; 4] =
     ["zookeeper.log.", "zookeeper.root.logger", "zookeeper.jmx.", "zookeeper.console."];
 /// Settings that apply only while a server starts.
-const STARTUP_ONLY: [&str; 2] = ["electionPortBindRetry", "datadir.autocreate"];
+const STARTUP_ONLY: [&str; 3] = ["electionPortBindRetry", "datadir.autocreate", "db.autocreate"];
 
 /// Returns the settings of the running ZooKeeper, as far as they are known.
 pub fn check(

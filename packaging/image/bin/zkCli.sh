@@ -13,9 +13,11 @@ read_environment_files
 if [ -n "$is_image" ] && [ -z "${OSTLER_CLIENT_CONFIGURATION+set}" ]; then
     # The user of ZOO_CLIENT_USER, unless the caller names another.
     client=$(dirname "$(configuration)")/made-client.cfg
+    # JVMFLAGS may name a file that has only the server's section.
+    jaas=$(client_flags | sed -n 's/.*-Djava.security.auth.login.config=\([^[:space:]]*\).*/\1/p' | tail -n 1)
     case "${CLIENT_JVMFLAGS:-} $*" in
     *-Djava.security.auth.login.config=*) ;;
-    *) [ ! -r "$client" ] || export OSTLER_CLIENT_CONFIGURATION="$client" ;;
+    *) [ ! -r "$client" ] || grep -qsw Client "$jaas" || export OSTLER_CLIENT_CONFIGURATION="$client" ;;
     esac
 fi
 OSTLER_CLIENT_JVMFLAGS=$(client_flags) exec "$program" shell "$@"

@@ -21,6 +21,12 @@ read_flags() {
 # Sets `shown` for a probe or a stop, which must also work with an invalid file, or without the server's properties.
 show_addresses() { shown=$("$program" serve "$config" --print-config --or-addresses); }
 
+# Takes the options of the running server $1, which its unit or its container's command may have set.
+use_flags_of() {
+    its_flags=$(tr '\n\0' ' \n' 2>/dev/null <"/proc/$1/environ" | LC_ALL=C sed -n 's/^OSTLER_SERVER_JVMFLAGS=//p')
+    OSTLER_SERVER_JVMFLAGS=${its_flags:-$OSTLER_SERVER_JVMFLAGS}
+}
+
 # Whether the server goes on with ZooKeeper's data, as it does after a change of only the image or the archive.
 takes_over() {
     case $OSTLER_SERVER_JVMFLAGS in *takeOverZooKeeper=*) return 1 ;; esac
@@ -115,7 +121,7 @@ find_in_image() {
             if [ "$(tr '\0' '\n' <"/proc/$other/cmdline" | sed -n 2p)" = serve ]; then pid=$other; fi
         done
     fi
-    if [ -n "$pid" ] && shown=$(xargs -0 sh -c 'exec ostler "$@" --print-config --or-addresses' <"/proc/$pid/cmdline" 2>/dev/null); then
+    if [ -n "$pid" ] && use_flags_of "$pid" && shown=$(xargs -0 sh -c 'exec ostler "$@" --print-config --or-addresses' <"/proc/$pid/cmdline" 2>/dev/null); then
         :
     elif [ -f "$config" ]; then
         show_addresses
@@ -159,6 +165,8 @@ prepare_on_host() {
         exit 1
     fi
     shown=$("$program" serve "$config" --print-config)
+    # The pid file would create it.
+    [ -d "$data" ] || [ "$(setting datadir.autocreate)" = true ] || fail "there is no dataDir $data, and datadir.autocreate is false. Mount it"
     old_log=$(setting ostler.takeOverLogDir)
     if takes_over; then option=--take-over-zookeeper; else option=; fi
 }
@@ -172,8 +180,6 @@ start_on_host() {
     printf 'Starting zookeeper ... '
     trap 'echo FAILED TO START; exit 1' EXIT
     prepare_on_host
-    # The pid file would create it.
-    [ -d "$data" ] || [ "$(setting datadir.autocreate)" = true ] || fail "there is no dataDir $data, and datadir.autocreate is false. Mount it"
     # The directory of the packages is not for files that change.
     if [ "$installation" = /usr/share/ostler ]; then : "${ZOO_LOG_DIR:=$data}"; else : "${ZOO_LOG_DIR:=$installation/logs}"; fi
     output=$ZOO_LOG_DIR/zookeeper-${USER:-}-server-$(uname -n).out
@@ -212,6 +218,7 @@ stop_on_host() {
 
 find_server() {
     "find_$place"
+    if [ -z "$is_image" ] && pid=$(recorded_server 2>/dev/null) && [ -n "$pid" ]; then use_flags_of "$pid" && show_addresses; fi
     find_address
     # This says why there is none.
     [ -n "$port" ] || "$program" serve "$config" --print-config >/dev/null
@@ -231,7 +238,14 @@ alive() {
     fi
 }
 
-# For a TLS port, the program uses the local socket. A user whom that does not admit needs a certificate, as for ZooKeeper.
+mode_of_admin_server() {
+    if command -v wget >/dev/null; then set -- wget -q -O -; else set -- curl -f -s; fi
+    [ -n "$(setting admin.serverPort)" ] &&
+        no_proxy=127.0.0.1 timeout 5 "$@" "http://127.0.0.1:$(setting admin.serverPort)$(setting admin.commandURL)/srvr" 2>/dev/null |
+        sed -n 's/.*"server_state" *: *"\([^"]*\)".*/Mode: \1/p' | grep .
+}
+
+# For a TLS port, the program uses the local socket. A user whom that does not admit needs a certificate or the admin server.
 status() {
     find_server
     if ! answer=$(OSTLER_CLIENT_CONFIGURATION='' OSTLER_AUTH_FILE='' "$program" status --json "$(address)"); then
@@ -242,6 +256,7 @@ status() {
             [ -n "$(setting secureClientPortAddress)" ] || host=localhost
         fi
         if [ -z "${OSTLER_CLIENT_CONFIGURATION:-}" ] || ! answer=$("$program" status --json "$(address)" 2>/dev/null); then
+            if [ $port_name = secureClientPort ] && mode_of_admin_server; then return; fi
             "$program" status "$(address)" >&2 || true
             say "the server at $(address) does not serve clients"
             [ $port_name = clientPort ] || say "with TLS only, run this as the server's user, or name a client's stores in CLIENT_JVMFLAGS"

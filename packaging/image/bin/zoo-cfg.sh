@@ -203,8 +203,15 @@ fi
     echo "$made_by: $(sha256sum <"$new" | cut -c 1-16)"
     cat "$new"
 } >"$new.whole"
+
+# Whether only the server has changed a made file, to record its members.
+is_only_split() {
+    members='^(server\.[0-9]+|clientPort|clientPortAddress|peerType|dynamicConfigFile)='
+    [ -f "$1.bak" ] && is_as_made "$1.bak" && [ "$(grep -Ev "$members" "$1")" = "$(grep -Ev "$members" "$1.bak")" ] && ! grep -q '^server\.' "$1"
+}
+
 # With a read-only root, the file outlives the container, so the variables must go on deciding.
-if [ -f "$directory/zoo.cfg" ] && ! is_as_made "$directory/zoo.cfg"; then
+if [ -f "$directory/zoo.cfg" ] && ! is_as_made "$directory/zoo.cfg" && ! is_only_split "$directory/zoo.cfg"; then
     mv "$directory/zoo.cfg" "$directory/zoo.cfg.edited"
     say "$directory/zoo.cfg was changed, and is made again. The changed file is zoo.cfg.edited; to use it, mount it at $existing"
 fi

@@ -68,7 +68,8 @@ pub fn follows_announcement(
     is_member: bool,
     is_stranger: bool,
 ) -> bool {
-    claim.is_none_or(|claim| claim.version > version) || !is_member && !is_stranger
+    let is_later = claim.is_none_or(|claim| claim.version > version);
+    if is_member { is_later && !is_stranger } else { is_later || !is_stranger }
 }
 
 /// Row 4: whether to read the messages of a process as those of the server that it claims to be.
@@ -76,23 +77,43 @@ pub fn admits(location: Location, may_be_elsewhere: bool) -> bool {
     location == Location::Listed || location == Location::Elsewhere && may_be_elsewhere
 }
 
-/// Row 6: whether the claim of the node `peer` shows that the data of the node `own`, which started as the only voter, is an old copy.
-pub fn is_outdated(
-    own: NodeId,
-    state: &State,
-    (server, peer): (ServerId, NodeId),
-    claim: MembershipClaim,
-) -> bool {
+/// A server that was the only voter when it started.
+#[derive(Clone, Copy, Debug)]
+pub struct SoleVoter {
+    node: NodeId,
+    /// The version of its membership, unless it had adopted the lines of other servers.
+    alone_at: Option<Zxid>,
+}
+
+impl SoleVoter {
+    pub fn new(node: NodeId, state: &State) -> SoleVoter {
+        SoleVoter { node, alone_at: (state.membership().members.len() <= 1).then(|| version_of(state)) }
+    }
+
+    /// Row 6: whether the claim of the node `peer` shows that this server's data is an old copy.
+    pub fn is_outdated(
+        &self,
+        state: &State,
+        (server, peer): (ServerId, NodeId),
+        claim: MembershipClaim,
+    ) -> bool {
+        let members = state.membership();
+        // An old copy that adopts its lines again can pass the version that the original got for the same step.
+        let is_expanding =
+            members.members.len() > 1 && members.pending.is_none() && members.voters_short_of_majority() > 0;
+        // A server that has missed its removal still claims a vote, but with an earlier version.
+        let has_joined_since = claim.is_voter && self.alone_at.is_none_or(|version| claim.version > version);
+        members.voters.iter().all(|&voter| voter == self.node)
+            && !members.learners.contains(&peer)
+            && (claim.version > version_of(state)
+                || has_joined_since && is_expanding && members.lines().contains_key(&server))
+    }
+}
+
+/// A server that has become standalone has no membership, unlike the servers that it has removed.
+fn version_of(state: &State) -> Zxid {
     let members = state.membership();
-    // A server that has become standalone has no version, unlike the servers that it has removed.
-    let version = if members.members.is_empty() { state.last_zxid() } else { members.version };
-    // An old copy that adopts its lines again can reach the version that the original got for the same step.
-    let is_expanding =
-        members.members.len() > 1 && members.pending.is_none() && members.voters_short_of_majority() > 0;
-    members.voters.iter().all(|&voter| voter == own)
-        && !members.learners.contains(&peer)
-        && (claim.version > version
-            || claim.is_voter && is_expanding && members.lines().contains_key(&server))
+    if members.members.is_empty() { state.last_zxid() } else { members.version }
 }
 
 /// Rows 6 and 7: whether a conflict keeps the servers of a cluster with these members from serving. A disk belongs to one cluster,
@@ -158,11 +179,10 @@ mod tests {
             let members = state.membership();
             let claims = [-1, 0, 1]
                 .map(|by| MembershipClaim { version: Zxid(members.version.0 + by), is_voter: true });
-            assert_eq!(
-                claims.map(|claim| is_outdated(NodeId(1), &state, (3.into(), NodeId(3)), claim)),
-                expected,
-                "{hosts}"
-            );
+            let judge =
+                |own: SoleVoter| claims.map(|claim| own.is_outdated(&state, (3.into(), NodeId(3)), claim));
+            assert_eq!(judge(SoleVoter::new(NodeId(1), &state)), expected, "{hosts}");
+            assert!(!judge(SoleVoter { node: NodeId(1), alone_at: Some(claims[0].version) })[0], "{hosts}");
         }
     }
 }

@@ -69,8 +69,8 @@ pub enum BootstrapOutcome {
     /// This server bootstraps a cluster with these members.
     Bootstrapped(Identity, BTreeMap<ServerId, Member>),
     Joined(Identity),
-    /// This server starts with its restored backup.
-    Restored,
+    /// This server starts with its restored backup. The others reach it under this line.
+    Restored(ServerSpec),
 }
 
 /// The announcement of another server, with the sender's ids.

@@ -12,18 +12,23 @@ pub(crate) const CONFLICTS_FILE: &str = "conflicts";
 const NEWER_MEMBERSHIP: &str = "newer-membership";
 
 impl DataPaths {
-    pub(crate) fn conflicts(&self) -> Result<Conflicts, DataError> {
+    /// # Errors
+    /// Fails if the file is unreadable. The server must not start then.
+    pub fn conflicts(&self) -> Result<Conflicts, DataError> {
         let parse = |line: &str| {
             let (server, name) = line.split_once(' ')?;
             let conflict =
                 if name == NEWER_MEMBERSHIP { Conflict::NewerMembership } else { Conflict::OtherCluster };
             Some((server.parse().ok()?, conflict))
         };
-        Ok(files::read(&*self.disk, &self.conflicts_file())?
-            .unwrap_or_default()
-            .lines()
-            .filter_map(parse)
-            .collect())
+        let file = self.conflicts_file();
+        let text = files::read(&*self.disk, &file)?.unwrap_or_default();
+        text.trim().lines().map(parse).collect::<Option<_>>().ok_or_else(|| {
+            DataError::Inconsistent(format!(
+                "{} is damaged; delete it if no other server has newer data or another cluster",
+                file.display()
+            ))
+        })
     }
 
     pub(crate) fn store_conflicts(&self, conflicts: &Conflicts) -> Result<(), DataError> {
@@ -39,5 +44,30 @@ impl DataPaths {
 
     fn conflicts_file(&self) -> PathBuf {
         self.data_dir.join(SUBDIRECTORY).join(CONFLICTS_FILE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ostler_storage::{LogOptions, SimDisk};
+
+    use super::*;
+
+    #[test]
+    fn conflicts_are_read_back_and_a_damaged_file_is_an_error() {
+        let (disk, log) = (Arc::new(SimDisk::new(1)), LogOptions::with_segment_bytes(4096));
+        let paths = DataPaths { disk, data_dir: "/d".into(), data_log_dir: "/d".into(), log };
+        paths.open().unwrap();
+        for conflicts in [
+            [(2.into(), Conflict::OtherCluster), (3.into(), Conflict::NewerMembership)].into(),
+            Conflicts::new(),
+        ] {
+            paths.store_conflicts(&conflicts).unwrap();
+            assert_eq!(paths.conflicts().unwrap(), conflicts);
+        }
+        files::write(&*paths.disk, &paths.conflicts_file(), "?").unwrap();
+        assert!(paths.conflicts().is_err());
     }
 }

@@ -68,15 +68,15 @@ struct Inputs {
 
 impl LinesWatch {
     /// Reads and updates the records in `dataDir`. Without them a server follows no edit, which is no reason to stop, so errors go
-    /// to `on_error`. Passes the stored conflicts to the core, which must not have run yet.
+    /// to `on_error`. Passes the stored `conflicts` to the core, which must not have run yet.
     pub fn open(
         settings: LinesSettings,
         core: &mut Core,
+        conflicts: Conflicts,
         paths: &DataPaths,
         on_error: &mut dyn FnMut(DataError),
         now: MonoTime,
     ) -> LinesWatch {
-        let conflicts = paths.conflicts().map_err(&mut *on_error).unwrap_or_default();
         conflicts.iter().for_each(|(&server, &conflict)| core.record_conflict(server, conflict, now));
         let is_new_disk = settings.follows_edits
             && paths.begin_joined(&settings.lines, settings.is_empty).map_err(&mut *on_error) == Ok(true);

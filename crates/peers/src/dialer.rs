@@ -231,13 +231,19 @@ impl Dialer {
         }
         let number = link.queue.number;
         self.shared.emit(PeerEvent::Up { hello, version, standing: standing.clone(), link: number });
+        let mut found_at = self.target.borrow().clone();
         let end = tokio::select! {
             end = self.send(&link.queue, stream, macs, &mut linked, &standing) => Some(end),
             () = self.wait_for_shared_secret(), if !is_proven => None,
+            () = self.wait_until_moved(&mut found_at) => Some(LinkEnd::Moved),
         };
         drop(link);
+        let has_moved = matches!(end, Some(LinkEnd::Moved)) || self.target.borrow().lacks_host_of(&found_at);
+        if has_moved {
+            self.shared.forget_location(server_id);
+        }
         // A server that has offered the connection refuses dials while it runs, too.
-        let was_dialed = linked.route == Route::Dialed;
+        let was_dialed = linked.route == Route::Dialed && !has_moved;
         self.known_good = was_dialed.then_some(linked.address);
         if let Some(LinkEnd::Stopped) = end {
             return Attempt::Stopped;
@@ -310,6 +316,30 @@ impl Dialer {
         tokio::select! {
             connection = retry(same) => connection,
             connection = retry(others) => Some(connection),
+        }
+    }
+
+    /// Waits until the server's addresses no longer lead to the linked process, in whose place a copy may run. Keeps `found_at` at the last
+    /// addresses that did. A change of the addresses wakes the dialer, and so does a process that connects as this server.
+    async fn wait_until_moved(&self, found_at: &mut PeerTarget) {
+        loop {
+            self.wake_dialer.notified().await;
+            let linked = self.shared.links.linked.lock().get(&self.server_id).copied();
+            let Some(linked) = linked.filter(|linked| linked.route == Route::Dialed) else { continue };
+            let (target, mut addresses) = (self.target.borrow().clone(), Vec::new());
+            for name in &target.addresses {
+                let found = self.shared.resolver.resolve(name, socket::resolve_host(name.clone())).await;
+                addresses.extend(found.into_iter().flat_map(|found| found.addresses));
+            }
+            if addresses.iter().all(|address| address.ip() != linked.address.ip()) {
+                match connect_to_any(&self.shared, &target, None, Purpose::Link).await {
+                    Ok(connection) if connection.hello.from.incarnation == linked.incarnation => {}
+                    // A wrong answer of DNS, or a mistyped name, must not end all links.
+                    Err(_) if addresses.is_empty() || !target.lacks_host_of(found_at) => continue,
+                    Ok(_) | Err(_) => return,
+                }
+            }
+            *found_at = target;
         }
     }
 

@@ -19,6 +19,7 @@ use crate::hello::Myself;
 use crate::listeners::Listeners;
 use crate::membership::PeerTarget;
 use crate::offering;
+use crate::offers::Route;
 use crate::request::{self, Request};
 use crate::shared::{Answering, Shared};
 use crate::snapshot_transfer::{self, Fetch};
@@ -118,7 +119,7 @@ impl Dialers {
                 Some(dialing) if self.has_left_host(&dialing.target.borrow(), &target) => {
                     dialing.task.abort();
                     self.forget(target.server_id);
-                    self.shared.connected.borrow_mut().keep(|server| server != target.server_id);
+                    self.shared.forget_location(target.server_id);
                     self.dial(target);
                 }
                 // Keep the existing link: it still works, and all servers may change address at once.
@@ -138,12 +139,11 @@ impl Dialers {
         }
     }
 
-    /// Whether a server may be linked at a host that is no longer its own. A copy may have taken its place at the new one.
+    /// Whether a server was last found at a host that may no longer be its own. The dialer checks a link that it has dialed.
     fn has_left_host(&self, before: &PeerTarget, now: &PeerTarget) -> bool {
-        let linked = self.shared.links.linked.lock().get(&now.server_id).map(|linked| linked.address.ip());
-        let mut current = now.addresses.iter().flat_map(|name| self.shared.resolver.last(name));
-        before.addresses.iter().any(|old| now.addresses.iter().all(|new| new.host != old.host))
-            && !current.any(|address| Some(address.ip()) == linked)
+        let linked = self.shared.links.linked.lock();
+        now.lacks_host_of(before)
+            && linked.get(&now.server_id).is_none_or(|link| link.route == Route::Offered)
     }
 
     fn forget(&self, server_id: ServerId) {

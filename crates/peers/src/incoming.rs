@@ -266,9 +266,14 @@ async fn accept_handshake(
     let (version, standing) = match checked {
         Ok(agreed) => agreed,
         Err(mut refusal) => {
+            // The peer's server is gone from this address, which is no conflict for either side.
+            if refusal.code == RefusalCode::OtherCluster
+                && shared.membership.is_stranger(&hello, shared.server_id())
+            {
+                refusal.code = RefusalCode::OtherServer;
+            }
             if let (RefusalCode::OtherCluster, true, Some(cluster_id)) =
                 (refusal.code, is_trusted, hello.from.cluster_id)
-                && !shared.membership.is_stranger(&hello, shared.server_id())
             {
                 shared.emit(PeerEvent::Elsewhere { server_id: hello.from.server_id, cluster_id });
             }

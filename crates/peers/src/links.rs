@@ -137,6 +137,8 @@ pub(crate) enum LinkEnd {
     Overflow,
     #[error("the connection stalled, and the link cannot continue on a new one")]
     NotResumed,
+    #[error("the server has moved to another host")]
+    Moved,
     #[error("this server is shutting down")]
     Stopped,
 }

@@ -37,6 +37,12 @@ impl Shared {
         self.located.changed.notify_waiters();
     }
 
+    /// Stops reading the messages of a server until it is found again.
+    pub(crate) fn forget_location(&self, server_id: ServerId) {
+        self.located.forget(server_id);
+        self.connected.borrow_mut().keep(|server| server != server_id);
+    }
+
     pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
         self.located.by_server.borrow().get(&peer.server_id) == Some(&peer.incarnation)
             || self.membership.admits(peer.server_id, Location::Unknown)
@@ -63,14 +69,16 @@ impl Shared {
                 ),
             ),
             None if self.links.linked.lock().contains_key(&theirs) && !self.is_admitted(peer) => {
+                // The server's name may have a new IP address.
+                self.wake_dialer(theirs);
                 ("where another process answers", String::new())
             }
             _ => return Ok(()),
         };
         let reason = format!(
             "a process at {source} runs as server {theirs}, but has no vote: it is not at the address that server {mine} \
-             has for it, {cause}; if it is a copy, stop it. If the server has moved, change its address with reconfig or \
-             in the server.N lines of the others{setting}"
+             has for it, {cause}; if it is a copy, stop it. If its name has a new IP address, wait for DNS. If the \
+             server has moved, change its address with reconfig or in the server.N lines of the others{setting}"
         );
         Err(Refusal { code: RefusalCode::Unreachable, reason })
     }

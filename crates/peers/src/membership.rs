@@ -15,6 +15,12 @@ pub struct PeerTarget {
     pub addresses: Vec<PeerAddress>,
 }
 
+impl PeerTarget {
+    pub(crate) fn lacks_host_of(&self, earlier: &PeerTarget) -> bool {
+        earlier.addresses.iter().any(|old| self.addresses.iter().all(|new| new.host != old.host))
+    }
+}
+
 /// A quorum address as configured.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerAddress {

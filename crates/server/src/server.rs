@@ -286,7 +286,7 @@ impl Server {
     fn assemble(
         config: ServerConfig,
         (ports, secure, access): (Ports, Option<TlsParts>, Access),
-        Opened { recovered, peers, membership }: Opened,
+        Opened { recovered, peers, membership, public_line }: Opened,
         (core, events): (CoreSender, Receiver<CoreEvent>),
         started: MonoTime,
     ) -> Result<(Server, Parts), StartError> {
@@ -330,8 +330,16 @@ impl Server {
         let pace = BandwidthLimit::new(config.snapshot_bytes_per_second);
         let archive = SnapshotDownloads::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
-        let recovered =
-            RecoveredState { identity, log_tail, replayed, offer, membership, adopts_all_lines, store };
+        let recovered = RecoveredState {
+            identity,
+            log_tail,
+            replayed,
+            offer,
+            membership,
+            adopts_all_lines,
+            public_line,
+            store,
+        };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
         let mut consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
         if let Some(reader) = log_reads {

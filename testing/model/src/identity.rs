@@ -104,6 +104,8 @@ struct Host {
     /// Whether it has started a cluster that needs no other vote.
     leads_alone: bool,
     conflicts: [bool; LISTED],
+    /// Whether it has found a later membership of its own cluster. No evidence ends that conflict.
+    is_outdated: bool,
     /// The hosts that had other data at the last contact. Only the properties read this.
     rivals: [bool; LISTED],
 }
@@ -117,7 +119,14 @@ pub struct State {
 
 impl Host {
     fn with(disk: Disk) -> Host {
-        Host { disk, vote: None, leads_alone: false, conflicts: [false; LISTED], rivals: [false; LISTED] }
+        Host {
+            disk,
+            vote: None,
+            leads_alone: false,
+            is_outdated: false,
+            conflicts: [false; LISTED],
+            rivals: [false; LISTED],
+        }
     }
 }
 
@@ -139,8 +148,8 @@ impl Copies {
             }
             (Disk::Declared(own), Disk::Member(other) | Disk::Declared(other)) => {
                 host.rivals[to] = true;
-                host.conflicts[to] =
-                    if own == other { self.rules.newer_is_conflict } else { self.rules.other_is_conflict };
+                host.is_outdated |= own == other && self.rules.newer_is_conflict;
+                host.conflicts[to] = own != other && self.rules.other_is_conflict;
             }
             _ => {}
         }
@@ -211,12 +220,18 @@ impl Model for Copies {
             Action::Dial(from, to) => self.dial(&mut next.hosts[from], to, state.hosts[to].disk),
             Action::Vote(from, to) => next.hosts[from].vote = Some(to),
             Action::Forget(_) if self.rules.conflict_is_stored => {}
-            Action::Forget(host) => next.hosts[host].conflicts = [false; LISTED],
+            Action::Forget(host) => {
+                (next.hosts[host].conflicts, next.hosts[host].is_outdated) = ([false; LISTED], false)
+            }
         }
         if (0..LISTED).filter(|&host| next.leads(host)).count() > 1 {
             return Err(Property::OneLeader);
         }
-        if next.hosts.iter().any(|host| host.rivals.contains(&true) && !host.conflicts.contains(&true)) {
+        if next
+            .hosts
+            .iter()
+            .any(|host| host.rivals.contains(&true) && !host.conflicts.contains(&true) && !host.is_outdated)
+        {
             return Err(Property::Yields);
         }
         Ok(next)
@@ -228,9 +243,9 @@ impl Model for Copies {
 
     /// Evidence must be able to end every conflict with a host that has no data any more.
     fn is_settled(&self, state: &State) -> bool {
-        let is_outdated =
+        let is_obsolete =
             |host: &Host| (0..LISTED).any(|to| host.conflicts[to] && state.hosts[to].disk == Disk::Empty);
-        !state.hosts.iter().any(is_outdated)
+        !state.hosts.iter().any(is_obsolete)
     }
 
     fn describe(&self, _: &State, action: Action) -> String {

@@ -228,7 +228,7 @@ impl World {
         let (identity, members) = match birth {
             BootstrapOutcome::Bootstrapped(identity, members) => (identity, Some(members)),
             BootstrapOutcome::Joined(identity) => (identity, None),
-            BootstrapOutcome::Restored => unreachable!("no simulated server is restored"),
+            BootstrapOutcome::Restored(_) => unreachable!("no simulated server is restored"),
         };
         let what = if members.is_some() { "founds an ensemble" } else { "joins" };
         let nodes: Vec<NodeId> = members.iter().flatten().filter_map(|(_, member)| member.node).collect();

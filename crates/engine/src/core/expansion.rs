@@ -14,7 +14,7 @@ use crate::identity::{self, Conflict, Conflicts};
 const DISCOVERY_MS: Millis = Millis(1_000);
 const DISCARD: &str =
     "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
-const FORGET: &str = "If those servers are gone for good, stop this one, delete ostler/conflicts in dataDir, and start it again";
+const FORGET: &str = "stop this server, delete ostler/conflicts in dataDir, and start it again";
 
 /// The reason why a server does not serve yet, although its cluster may have a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,9 +44,10 @@ impl ExpansionProgress {
         ExpansionProgress { started: now, is_complete: false, conflicts: Conflicts::new() }
     }
 
-    /// The server is uninitialized, or has joined this cluster.
+    /// The server is uninitialized, or has joined this cluster. An old copy of this server's data remains one.
     pub(super) fn forget(&mut self, server: ServerId) {
-        self.conflicts.remove(&server);
+        self.conflicts
+            .retain(|&other, &mut conflict| other != server || conflict == Conflict::NewerMembership);
     }
 }
 
@@ -59,12 +60,13 @@ impl Core {
         }
     }
 
-    /// Stops serving, if the conflict applies, until `server` is found without data or in this cluster.
+    /// Stops serving, if the conflict applies.
     pub fn record_conflict(&mut self, server: ServerId, conflict: Conflict, now: MonoTime) {
         if !self.yields_to(server, conflict, self.replica.state().read().membership()) {
             return;
         }
-        self.expansion.conflicts.insert(server, conflict);
+        self.expansion.forget(server);
+        self.expansion.conflicts.entry(server).or_insert(conflict);
         if std::mem::take(&mut self.expansion.is_complete) {
             self.lease.end();
         }
@@ -212,12 +214,13 @@ impl Expansion {
             Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
-                 cluster; on each server whose data is not wanted, {DISCARD}. {FORGET}",
+                 cluster; on each server whose data is not wanted, {DISCARD}. If those servers are gone for good, \
+                 {FORGET}",
                 list(servers)
             ),
             Expansion::Outdated(servers) => format!(
                 "its data is an old copy, from before other servers{} joined its ensemble; give it the server.N lines \
-                 of all members, {DISCARD}. {FORGET}",
+                 of all members, {DISCARD}. If instead they are former members, or this data is wanted, empty them, {FORGET}",
                 list(servers)
             ),
             Expansion::Observer => format!(

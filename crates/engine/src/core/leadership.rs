@@ -105,9 +105,10 @@ impl Core {
         // The new tracker of expiries does not know that these clients are back.
         self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
         self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
+        let is_starting = !self.expansion.is_complete;
         let may_serve = self.complete_expansion(now);
         if self.replicator.is_alone() {
-            self.adopt_own_lines();
+            self.adopt_own_lines(is_starting);
             if may_serve {
                 self.replica.register();
             }
@@ -131,22 +132,35 @@ impl Core {
     }
 
     /// Makes the membership of a single server match its configuration.
-    fn adopt_own_lines(&mut self) {
+    fn adopt_own_lines(&mut self, is_starting: bool) {
         let state = self.replica.state().read();
         let count = state.membership().members.len();
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
+        // A copy must not pass its original's address on to the servers that `reconfig` adds.
+        let has_moved = is_starting
+            && self.settings.replicated.reconfig_enabled
+            && state.membership().lines().iter().any(|(server, stored)| {
+                let own = self
+                    .settings
+                    .own_members
+                    .get(server)
+                    .filter(|own| own.node.is_some() && own.spec.votes());
+                own.is_some_and(|own| {
+                    !own.spec.has_wildcard() && !crate::identity::share_address(&own.spec, stored)
+                })
+            });
         drop(state);
         let mut members = self.settings.own_members.clone();
         members.retain(|_, member| self.settings.adopts_all_lines || member.node.is_some());
-        let grows = count == 1 && members.len() > 1;
-        if count > 0 && self.settings.is_standalone || grows {
+        let differs = count == 1 && (members.len() > 1 || has_moved);
+        if count > 0 && self.settings.is_standalone || differs {
             // The client of the pending reconfig is still waiting for a reply.
             if let Some(begun) = pending {
                 self.own_command(&Command::AbandonReconfig { begun, error: ErrorCode::NewConfigNoQuorum });
             }
             self.own_command(&Command::ForgetMembers);
         }
-        if grows || count == 0 && !members.is_empty() {
+        if differs || count == 0 && !members.is_empty() {
             self.own_command(&Command::AdoptMembers { members });
         }
     }

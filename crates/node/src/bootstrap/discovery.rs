@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_engine::identity::is_stranger;
 use ostler_storage::Identity;
 use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
@@ -12,8 +13,8 @@ use ostler_types::{NodeId, ServerId, Zxid};
 use super::prior_data::{self, PriorData, ZooKeeperPosition};
 use super::{
     BootstrapOutcome, EXPECTS_DATA_ITEM, GRACE_PERIOD_MS, INITIALIZE_FILE, NEW_ENSEMBLE_FILE,
-    NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX, PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announcement,
-    parse_voters,
+    NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX, PeerAnnouncement, PeerStatus, UNRESPONSIVE_AFTER_MS, announced_lines,
+    announcement, parse_voters,
 };
 
 /// Time for which a cluster may not know this server without being at fault. At a first start, a peer can have the
@@ -33,6 +34,8 @@ pub struct Discovery {
     /// Set when the marker file [`NEW_ENSEMBLE_FILE`] exists on this server.
     pub(super) has_new_ensemble_file: bool,
     allows_empty_tree: bool,
+    /// The initialized servers whose ensembles share only that address with this one.
+    strangers: BTreeSet<ServerId>,
     /// Latest announcement of each uninitialized server.
     uninitialized: BTreeMap<ServerId, PeerAnnouncement>,
     /// Arrival time of each of those announcements.
@@ -61,6 +64,7 @@ impl Discovery {
             now,
             has_new_ensemble_file: false,
             allows_empty_tree: true,
+            strangers: BTreeSet::new(),
             uninitialized: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             initialized: BTreeMap::new(),
@@ -91,6 +95,11 @@ impl Discovery {
         let server = peer.server;
         if let Some(cluster_id) = peer.cluster_id {
             self.uninitialized.remove(&server);
+            if is_stranger(server, announced_lines(server, &peer.text), &self.servers) {
+                self.strangers.insert(server);
+            } else {
+                self.strangers.remove(&server);
+            }
             let is_member = status == Some(PeerStatus::Member);
             let known = self.initialized.entry(server).or_insert((cluster_id, None));
             known.0 = cluster_id;
@@ -119,9 +128,11 @@ impl Discovery {
         let me = self.server;
         if self.newest_backup() == Some(me) {
             // The nominations only avoid a conflict. The cluster serves once a majority has joined it.
-            let is_chosen =
-                self.initialized.is_empty() && self.has_majority() && !self.has_competing_candidate();
-            return is_chosen.then_some(BootstrapOutcome::Restored);
+            let is_chosen = !self.has_found_cluster()
+                && self.has_majority()
+                && !self.is_early()
+                && !self.has_competing_candidate();
+            return is_chosen.then(|| BootstrapOutcome::Restored(self.reachable(me, &self.servers[&me])));
         }
         let is_enough = if !self.zookeeper_positions().is_empty() {
             self.has_all_acknowledged_writes()
@@ -159,6 +170,18 @@ impl Discovery {
     /// Whether the grace period for more servers is still running. It restarts with each newly discovered server.
     fn is_in_grace_period(&self) -> bool {
         self.now < self.last_discovery + GRACE_PERIOD_MS
+    }
+
+    /// Whether a voter with newer data may be about to start.
+    fn is_early(&self) -> bool {
+        !self.missing().is_empty() && self.is_in_grace_period()
+    }
+
+    /// Whether the ensemble may exist already. A restore needs only a majority, so it can do without a reused address.
+    fn has_found_cluster(&self) -> bool {
+        self.initialized
+            .keys()
+            .any(|server| !self.strangers.contains(server) || self.newest_backup().is_none())
     }
 
     /// Returns the voters that have not announced themselves.
@@ -227,8 +250,7 @@ impl Discovery {
     /// a majority of the voters, so a majority must report their data. If fewer have data, all voters must be present
     /// and an operator must declare that the others never had any.
     fn has_all_acknowledged_writes(&self) -> bool {
-        let is_early = !self.missing().is_empty() && self.is_in_grace_period();
-        if is_early || self.has_competing_candidate() {
+        if self.is_early() || self.has_competing_candidate() {
             return false;
         }
         let nominates_this_server =
@@ -302,7 +324,7 @@ impl Discovery {
         let mut text = announcement(&self.servers, self.server, &self.prior_data);
         // A server with evidence of an existing cluster nominates no server.
         let first = self.newest_backup().or_else(|| self.nominee().filter(|_| self.lost().is_empty()));
-        if let Some(first) = first.filter(|_| self.initialized.is_empty()) {
+        if let Some(first) = first.filter(|_| !self.has_found_cluster()) {
             text += &format!(",{NOMINEE_PREFIX}{first}");
         }
         if !self.allows_empty_tree {
@@ -357,7 +379,7 @@ impl Discovery {
     /// Explains in one line why this server is still waiting, and gives the remedy.
     pub fn reason(&self) -> String {
         let this = &self.prior_data;
-        if !self.initialized.is_empty() {
+        if self.has_found_cluster() {
             return self.reason_to_join();
         }
         if let Some(server) = self.newest_backup() {

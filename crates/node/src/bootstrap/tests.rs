@@ -559,18 +559,31 @@ fn a_majority_starts_from_its_newest_backup_and_never_empty() {
     ] {
         let mut all: Vec<_> =
             (1..).zip(&running).map(|(id, data)| (id, uninitialized(id, &LINES[..3], data))).collect();
-        for from in (0..all.len()).cycle().take(2 * all.len()) {
-            let (id, text) = (all[from].0, all[from].1.announcement());
-            for (_, other) in all.iter_mut().filter(|(other, _)| *other != id) {
-                deliver(other, PeerAnnouncement { text: text.clone(), ..peer(id, &LINES, None, "") }, None);
+        for now in [START_MS, START_MS + GRACE_PERIOD_MS] {
+            for from in (0..all.len()).cycle().take(3 * all.len()) {
+                let (id, text) = (all[from].0, all[from].1.announcement());
+                for (_, other) in all.iter_mut().filter(|(other, _)| *other != id) {
+                    other.handle_announcement(
+                        PeerAnnouncement { text: text.clone(), ..peer(id, &LINES, None, "") },
+                        None,
+                        now,
+                    );
+                    if running.len() < 3 {
+                        other.handle_announcement(
+                            peer(3, &["x:1:2", "y:1:2", LINES[2]], Some(7), ""),
+                            None,
+                            now,
+                        );
+                    }
+                }
             }
+            let outcomes: Vec<_> =
+                all.iter().filter_map(|(id, discovery)| Some((*id, found(discovery)?))).collect();
+            let outcome = |id: u8| {
+                (id, BootstrapOutcome::Restored(ServerSpec::parse(LINES[usize::from(id) - 1]).unwrap()))
+            };
+            let expected = expected.filter(|_| running.len() == 3 || now > START_MS);
+            assert_eq!(outcomes, Vec::from_iter(expected.map(outcome)), "{running:?}");
         }
-        let outcomes: Vec<_> =
-            all.iter().filter_map(|(id, discovery)| Some((*id, found(discovery)?))).collect();
-        assert_eq!(
-            outcomes,
-            Vec::from_iter(expected.map(|id| (id, BootstrapOutcome::Restored))),
-            "{running:?}"
-        );
     }
 }

@@ -137,6 +137,7 @@ fn a_clone_has_no_vote_whether_or_not_the_original_answers() {
     wait_for_refusal(&ensemble, 6, "where another process answers");
     wait_for_status(&ensemble, 1, "runs as server 3, but has no vote");
     create(&ensemble, 3, "/undisturbed");
+    assert!(!fs::read_to_string(ensemble.config_file(6)).unwrap().contains("dynamicConfigFile"));
 
     [1, 3].into_iter().for_each(|id| ensemble.signal(id, Signal::STOP));
     ensemble.kill(2);

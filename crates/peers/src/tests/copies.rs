@@ -79,3 +79,15 @@ fn the_links_leave_a_host_that_is_no_longer_the_servers() {
     assert_eq!(one.wait_up(2).from.incarnation, 77);
     assert!(refusal(&mut old).contains("has no vote"));
 }
+
+#[test]
+fn another_name_for_the_same_host_keeps_the_link() {
+    let (one, mut two) = pair();
+    let mut renamed = two.target();
+    renamed.addresses[0].host = "localhost".to_owned();
+    one.peers.set_targets(vec![renamed]);
+    for _ in 0..100 {
+        assert_eq!(one.send(&two, b"frame"), Sent::Queued);
+        assert_eq!(two.wait_frames(1, 1), ["frame"]);
+    }
+}

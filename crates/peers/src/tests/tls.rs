@@ -66,6 +66,7 @@ impl Files {
         QuorumSecurity {
             secret_file: None,
             logins: None,
+            from_any_address: Vec::new(),
             has_tls,
             is_unified,
             tls: Some(settings(&file, &self.path("trust.pem"))),

@@ -9,6 +9,7 @@ use ostler_config::{EnsembleConfig, ServerConfig};
 use ostler_datadir::member::Member;
 use ostler_datadir::recovery::{self, Recovered, RecoveryError};
 use ostler_datadir::{autocreate, new_tree, take_over};
+use ostler_engine::identity::SoleVoter;
 use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupState, Uninitialized};
 use ostler_peers::{Myself, NameDefault, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use ostler_platform::listen::{self, PortUse};
@@ -16,6 +17,7 @@ use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::CertificateExpiry;
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
+use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, Zxid};
 
 use crate::bootstrap::{discovery, quorum_logins};
@@ -53,6 +55,8 @@ pub struct Opened {
     pub peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     /// Voters and learners at the snapshot that the state was restored from.
     pub membership: Nodes,
+    /// The line under which the others reach a server that starts from its backup. Its own may be only a listen address.
+    pub public_line: Option<ServerSpec>,
 }
 
 /// Opens the peer port, if the server can have peers, and the data directory. A server without data first bootstraps or
@@ -142,7 +146,7 @@ fn open_within(
         let recovered = recovery::recover_within(data_dir, recovery::new_identity(), &config.data, limits)?;
         if !recovered.data.has_others().map_err(RecoveryError::from)? {
             let membership = recovered.data.membership(false);
-            return Ok(Opened { recovered, peers: None, membership });
+            return Ok(Opened { recovered, peers: None, membership, public_line: None });
         }
         let Some(ensemble) = &config.ensemble else {
             return Err(RecoveryError::NoServerLines(directory).into());
@@ -179,7 +183,12 @@ pub fn open_recovered(
         Some(ensemble) => {
             resume(config, ensemble, &recovery::directories(&config.data).0, sender, certificates, recovered)
         }
-        None => Ok(Opened { membership: recovered.data.membership(false), recovered, peers: None }),
+        None => Ok(Opened {
+            membership: recovered.data.membership(false),
+            recovered,
+            peers: None,
+            public_line: None,
+        }),
     }
 }
 
@@ -231,7 +240,7 @@ fn initialize(
     )
     .map_err(ended)?;
     waits_for.lock().clear();
-    let volume = member.volume.take();
+    let (volume, mut public_line) = (member.volume.take(), None);
     let recovered = match outcome.map(|outcome| (outcome, candidate)) {
         Some((BootstrapOutcome::Bootstrapped(identity, members), Candidate::Empty(unborn))) => {
             let recovered = match volume {
@@ -246,7 +255,8 @@ fn initialize(
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
             recovered
         }
-        Some((BootstrapOutcome::Restored, Candidate::Restored(restored, _))) => {
+        Some((BootstrapOutcome::Restored(line), Candidate::Restored(restored, _))) => {
+            public_line = Some(line);
             tracing::info!("the ensemble starts from the backup on this server");
             *restored
         }
@@ -257,7 +267,7 @@ fn initialize(
             );
             member.replace_backup(*restored, identity)?
         }
-        Some((BootstrapOutcome::Bootstrapped(..) | BootstrapOutcome::Restored, _)) => {
+        Some((BootstrapOutcome::Bootstrapped(..) | BootstrapOutcome::Restored(_), _)) => {
             unreachable!("a server starts a cluster only from the data that it has announced")
         }
         Some((BootstrapOutcome::Joined(identity), Candidate::Empty(unborn))) => {
@@ -278,7 +288,7 @@ fn initialize(
     take_over::fence_and_record(&config.data)?;
     peers.set_myself(introduction.of_data(&recovered.data));
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
-    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership, public_line })
 }
 
 /// Resumes as a member of the cluster that the data belongs to.
@@ -291,7 +301,10 @@ fn resume(
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
-    let sole_voter = recovered.data.is_sole_voter().then_some(NodeId(recovered.data.identity.node_id));
+    let sole_voter = recovered
+        .data
+        .is_sole_voter()
+        .then(|| SoleVoter::new(NodeId(recovered.data.identity.node_id), &recovered.data.state));
     let (peers, address_book, _) = start_peers(
         config,
         ensemble,
@@ -301,7 +314,7 @@ fn resume(
         certificates,
     )?;
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
-    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership, public_line: None })
 }
 
 /// The identity that this process presents to its peers.
@@ -342,7 +355,7 @@ fn start_peers(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     directory: &Path,
-    (myself, sole_voter): (Myself, Option<NodeId>),
+    (myself, sole_voter): (Myself, Option<SoleVoter>),
     sender: &CoreSender,
     certificates: &Arc<CertificateExpiry>,
 ) -> Result<(Peers, Arc<PeerAddressBook>, Arc<NameDefault>), BootstrapError> {
@@ -447,7 +460,7 @@ mod tests {
             let (config, opens) = (two.config(id, 2, ""), opens.clone());
             std::thread::spawn(move || drop(opens.send(opened(&config).unwrap())));
         }
-        let Opened { recovered, peers, membership } = open.recv_timeout(TEST_TIMEOUT).unwrap();
+        let Opened { recovered, peers, membership, .. } = open.recv_timeout(TEST_TIMEOUT).unwrap();
         let (peers, address_book) = peers.unwrap();
         let state = recovered.data.state;
         address_book.set_state(Arc::new(state.into()));

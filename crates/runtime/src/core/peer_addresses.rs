@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_config::{EnsembleConfig, is_everywhere};
-use ostler_engine::identity::{self, Location};
+use ostler_engine::identity::{self, Location, SoleVoter};
 use ostler_engine::{CoreStatus, SharedState, TIME_REPORT_VERSION, oldest_version_for};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::{PendingChange, ServerLines, State};
@@ -36,6 +36,7 @@ pub struct PeerAddressBook {
     is_stale: AtomicBool,
     policy: PeerPolicy,
     has_leader: AtomicBool,
+    has_known_leader: AtomicBool,
     has_served: AtomicBool,
     /// Servers that have shown this server's data to be an old copy, until the core is told.
     newer: Mutex<BTreeSet<ServerId>>,
@@ -47,8 +48,7 @@ pub(crate) struct PeerPolicy {
     /// With `reconfig`, a file that cannot be rewritten lacks the members that were added.
     pub(crate) has_reconfig: bool,
     pub(crate) from_any_address: Vec<ServerId>,
-    /// This server's node, if it started as the only voter.
-    pub(crate) sole_voter: Option<NodeId>,
+    pub(crate) sole_voter: Option<SoleVoter>,
 }
 
 #[derive(Default)]
@@ -62,8 +62,10 @@ struct Published {
     /// Whether any other server has had one since the start.
     has_had_others: bool,
     foreign: ForeignLines,
-    /// Every host that a server has had in the membership since the start.
+    /// Every host that a server has had in the membership, or in an outdated announcement, since the start.
     hosts: BTreeSet<(ServerId, String)>,
+    /// The version of the membership with which a server has announced an address.
+    announced_at: BTreeMap<ServerId, Zxid>,
     /// The lines in effect that are not foreign.
     lines: ServerLines,
     /// The version of the membership.
@@ -80,6 +82,7 @@ impl PeerAddressBook {
             is_stale: AtomicBool::new(true),
             policy: PeerPolicy::default(),
             has_leader: AtomicBool::new(false),
+            has_known_leader: AtomicBool::new(false),
             has_served: AtomicBool::new(false),
             newer: Mutex::default(),
         }
@@ -92,6 +95,7 @@ impl PeerAddressBook {
     pub(crate) fn observe(&self, status: &CoreStatus) {
         // A server that has yielded is no rival.
         self.has_leader.store(status.leader.is_some() && status.expansion.is_none(), Ordering::Relaxed);
+        self.has_known_leader.fetch_or(status.leader.is_some(), Ordering::Relaxed);
         if status.serving && !self.has_served.swap(true, Ordering::Relaxed) {
             self.mark_stale();
         }
@@ -107,10 +111,13 @@ impl PeerAddressBook {
         (!self.published.lock().foreign.is_empty()).then_some(foreign_lines::REASON)
     }
 
-    /// Whether the membership may replace the lines in the file. A single server needs the others' lines to find a conflict.
+    /// Whether the membership may replace the lines in the file. A single server needs the others' lines to find a conflict, and
+    /// one that no leader has contacted may be a clone.
     pub(crate) fn may_rewrite_file(&self) -> bool {
         let published = self.published.lock();
-        published.foreign.is_empty() && (published.has_had_others || self.config.servers.len() == 1)
+        self.has_known_leader.load(Ordering::Relaxed)
+            && published.foreign.is_empty()
+            && (published.has_had_others || self.config.servers.len() == 1)
     }
 
     /// Uses the membership in `state` from now on.
@@ -157,7 +164,12 @@ impl PeerAddressBook {
             .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
         // The membership has caught up with these announcements.
         self.announced.lock().retain(|server, addresses| {
-            !lines.get(server).into_iter().flatten().any(|line| quorum_addresses(line) == *addresses)
+            let Some(lines) = lines.get(server) else { return true };
+            let is_outdated = published.announced_at.get(server).is_some_and(|&at| at <= version);
+            if is_outdated {
+                published.hosts.extend(addresses.iter().map(|address| (*server, address.host.clone())));
+            }
+            !is_outdated && !lines.iter().any(|line| quorum_addresses(line) == *addresses)
         });
         published.members = lines.keys().copied().collect();
         published.has_had_others |= !lines.is_empty();
@@ -300,12 +312,12 @@ impl KnownServers for PeerAddressBook {
         let membership = state.membership();
         if let Some((own, claim)) = self.policy.sole_voter.zip(ostler_node::membership_claim(&from.members))
             && is_initialized
-            && identity::is_outdated(own, &state, (from.server_id, node), claim)
+            && own.is_outdated(&state, (from.server_id, node), claim)
         {
             self.newer.lock().insert(from.server_id);
             let reason = format!(
-                "server {0} has an old copy of its data, from before server {1} joined; remedy: empty the dataDir and \
-                 dataLogDir of server {0}, except for myid",
+                "server {0} has an old copy of its data, from before server {1} joined; `ostler status` on \
+                 server {0} has the remedy",
                 self.config.server_id, from.server_id
             );
             return Err(Refusal { code: RefusalCode::Data, reason });
@@ -336,6 +348,9 @@ impl KnownServers for PeerAddressBook {
             return;
         }
         let claim = ostler_node::membership_claim(&hello.from.members);
+        // This server may have missed a change of all ports.
+        let is_stranger =
+            is_stranger && !addresses.iter().all(|it| published.hosts.contains(&(server, it.host.clone())));
         if !identity::follows_announcement(
             published.version,
             claim,
@@ -348,6 +363,10 @@ impl KnownServers for PeerAddressBook {
         if dialed.is_some_and(|target| addresses.iter().all(|address| target.addresses.contains(address))) {
             return;
         }
+        match claim {
+            Some(claim) => published.announced_at.insert(server, claim.version),
+            None => published.announced_at.remove(&server),
+        };
         drop(published);
         self.announced.lock().insert(server, addresses);
         self.mark_stale();
@@ -565,6 +584,26 @@ pub(crate) mod tests {
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
         address_book.set_state(state_with(&lines[..2], 2));
         assert_eq!(dialed(), only_b);
+    }
+
+    #[test]
+    fn neither_a_former_host_nor_a_renumbered_copy_stays_a_target() {
+        let ((one, _two), ports) = (ostler_peers::testing::pair(), Ports::reserve(2).unwrap());
+        let [b, c, other] =
+            [(1, 0), (1, 1), (2, 1)].map(|(host, port)| format!("127.0.0.{host}:{}", ports[port]));
+        let lines = [&one.peers.addresses()[0].to_string(), &b, &c].map(|address| format!("{address}:9"));
+        let address_book = PeerAddressBook::new(config_of(1, &lines));
+        let dialed = || {
+            address_book.update_peers(&one.peers);
+            shown(&address_book.published.lock().targets).remove(1)
+        };
+        address_book.met(&hello(3, &format!("server.2={b}:9,self={other}:9,version=0")));
+        assert_eq!(dialed(), format!("3 {c} {other}"), "a new disk knows no better");
+        address_book.set_state(state_with(&lines, 3));
+        assert_eq!(dialed(), format!("3 {c}"));
+        address_book
+            .met(&hello(3, &format!("server.2=y:1:9,self=127.0.0.3:{}:9,version=900000000", ports[1])));
+        assert_eq!(dialed(), format!("3 {c}"));
     }
 
     #[test]

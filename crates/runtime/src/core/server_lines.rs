@@ -1,11 +1,13 @@
 //! Runs [`ostler_node::LinesWatch`]: writes its records, and logs and publishes its notice.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use ostler_config::ServerConfig;
 use ostler_datadir::recovery;
 use ostler_engine::{Core, SharedState};
-use ostler_node::{DataPaths, LinesSettings, LinesWatch};
+use ostler_node::{DataError, DataPaths, LinesRecord, LinesSettings, LinesWatch};
 use ostler_types::time::MonoTime;
 
 use crate::faults::Faults;
@@ -16,6 +18,7 @@ pub struct LinesTask {
     paths: DataPaths,
     /// The thread that writes the last record.
     writer: Option<JoinHandle<()>>,
+    has_unstored_conflicts: Arc<AtomicBool>,
 }
 
 /// Whether a server that is no member can authenticate. The secret that the servers generate is given only to members.
@@ -25,8 +28,13 @@ pub(crate) fn has_configured_secret(config: &ServerConfig) -> bool {
 
 impl LinesTask {
     /// Returns `None` without server lines.
-    pub fn open(config: &ServerConfig, core: &mut Core, now: MonoTime) -> Option<LinesTask> {
-        let (ensemble, paths) = (config.ensemble.as_ref()?, recovery::data_paths(&config.data));
+    pub fn open(
+        config: &ServerConfig,
+        core: &mut Core,
+        now: MonoTime,
+    ) -> Result<Option<LinesTask>, DataError> {
+        let Some(ensemble) = &config.ensemble else { return Ok(None) };
+        let paths = recovery::data_paths(&config.data);
         let settings = LinesSettings {
             server: ensemble.server_id,
             lines: ensemble.servers.clone(),
@@ -34,12 +42,13 @@ impl LinesTask {
             is_migration_trial: config.sessions.is_migration_trial,
             is_empty: core.status().membership.voters.is_empty(),
         };
-        Some(LinesTask {
-            watch: LinesWatch::open(settings, core, &paths, &mut warn, now),
+        Ok(Some(LinesTask {
+            watch: LinesWatch::open(settings, core, paths.conflicts()?, &paths, &mut warn, now),
             admits_prospects: has_configured_secret(config) && !config.sessions.is_migration_trial,
             paths,
             writer: None,
-        })
+            has_unstored_conflicts: Arc::default(),
+        }))
     }
 
     pub(crate) fn admits_prospects(&self) -> bool {
@@ -56,14 +65,21 @@ impl LinesTask {
         if !self.watch.is_due(core, now) {
             return;
         }
-        for record in self.watch.check(core, state, now) {
+        let retry = self
+            .has_unstored_conflicts
+            .swap(false, Ordering::Relaxed)
+            .then(|| LinesRecord::Conflicts(core.conflicts().clone()));
+        for record in self.watch.check(core, state, now).into_iter().chain(retry) {
             // The core must not wait for a disk.
             let (paths, thread) =
                 (self.paths.clone(), std::thread::Builder::new().name("ostler-lines".to_owned()));
-            let previous = self.writer.take();
+            let (previous, must_retry) = (self.writer.take(), self.has_unstored_conflicts.clone());
             let write = move || {
                 let _ = previous.map(JoinHandle::join);
-                record.write(&paths).unwrap_or_else(warn);
+                if let Err(error) = record.write(&paths) {
+                    must_retry.fetch_or(matches!(record, LinesRecord::Conflicts(_)), Ordering::Relaxed);
+                    warn(error);
+                }
             };
             self.writer = thread.spawn(write).map_err(warn).ok();
         }

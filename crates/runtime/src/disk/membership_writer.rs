@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use ostler_config::{MembershipFiles, ServerConfig};
-use ostler_tree::{Membership, PendingChange};
+use ostler_tree::{Membership, PendingChange, ServerLines};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
 
@@ -43,6 +43,8 @@ pub struct MembershipWatch {
     /// The quorum addresses of its configured line, until a reconfig moves it. The files keep them: the membership may have
     /// published ports instead, on which this server could not listen at its next start.
     listens_at: Option<Vec<PeerAddress>>,
+    /// The lines at the start. They replace the address 0.0.0.0 of another member, with which the files would be invalid.
+    configured: ServerLines,
 }
 
 /// This server's line of the membership: at the start of this process, and now.
@@ -82,6 +84,7 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
         seen: None,
         own: None,
         listens_at: config.ensemble.as_ref().map(|ensemble| ensemble.this().addresses.clone()),
+        configured: config.ensemble.as_ref().map(|ensemble| ensemble.servers.clone()).unwrap_or_default(),
     };
     (watch, writer)
 }
@@ -176,6 +179,13 @@ impl MembershipWatch {
             let mut lines = membership.lines();
             if let Some((own, addresses)) = lines.get_mut(&self.server_id).zip(self.listens_at.as_ref()) {
                 own.addresses.clone_from(addresses);
+            }
+            for (server, line) in
+                lines.iter_mut().filter(|(server, line)| **server != self.server_id && line.has_wildcard())
+            {
+                if let Some(configured) = self.configured.get(server) {
+                    line.addresses.clone_from(&configured.addresses);
+                }
             }
             self.send(Job::Commit(lines, membership.version));
         }
@@ -280,6 +290,7 @@ mod tests {
             may_write: true,
             own: None,
             listens_at: None,
+            configured: lines(&[1, 2]),
         };
         (watch, jobs)
     }
@@ -325,6 +336,14 @@ mod tests {
         let mut moved = membership(6, &[1, 2], None);
         moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("new:1:2;3").unwrap();
         assert_eq!(written(moved), "new:1:2:participant;0.0.0.0:3");
+    }
+
+    #[test]
+    fn the_listen_address_of_another_member_is_not_written() {
+        let ((mut watch, jobs), mut grown) = (watching(0), membership(5, &[1, 2], None));
+        grown.members.get_mut(&Slot(2)).unwrap().spec = ServerSpec::parse("0.0.0.0:1:2;3").unwrap();
+        watch.observe(&grown, Zxid(9));
+        assert_eq!(jobs.try_recv(), Ok(Job::Commit(lines(&[1, 2]), Zxid(5))));
     }
 
     #[test]

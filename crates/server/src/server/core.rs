@@ -23,6 +23,7 @@ use ostler_runtime::messages::{CoreEvent, DownloadEvent};
 use ostler_runtime::stats::CoreStats;
 use ostler_storage::{Identity, SnapshotStore};
 use ostler_types::NodeId;
+use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
@@ -49,6 +50,7 @@ pub(super) struct RecoveredState {
     pub(super) offer: Option<SnapshotOffer>,
     pub(super) membership: Nodes,
     pub(super) adopts_all_lines: bool,
+    pub(super) public_line: Option<ServerSpec>,
     pub(super) store: SnapshotStore,
 }
 
@@ -69,19 +71,30 @@ impl Consensus {
         workers: &Workers,
         channels: Channels,
     ) -> Result<Consensus, RecoveryError> {
-        let RecoveredState { identity, log_tail, replayed, offer, membership, adopts_all_lines, store } =
-            recovered;
+        let RecoveredState {
+            identity,
+            log_tail,
+            replayed,
+            offer,
+            membership,
+            adopts_all_lines,
+            public_line,
+            store,
+        } = recovered;
         let replicator = replicator(config, identity, log_tail, offer, membership)?;
         let (serving_sender, serving) = sync_channel(1);
         let replica =
             Replica::new(replica_settings(config, shared), shared.state.clone(), workers.inboxes.clone())
                 .after_replay(replayed)
                 .with_random_first_boot(ostler_platform::random::random_id());
-        let settings = core_settings(config, shared, NodeId(identity.node_id), adopts_all_lines);
+        let mut settings = core_settings(config, shared, NodeId(identity.node_id), adopts_all_lines);
+        if let Some((own, line)) = settings.own_members.get_mut(&server_id(config)).zip(public_line) {
+            own.spec.addresses = line.addresses;
+        }
         let frontends = workers.workers.len();
         let mut core =
             Core::new(settings, replicator, replica, shared.lease.clone(), frontends, clock::now());
-        let lines = LinesTask::open(config, &mut core, clock::now());
+        let lines = LinesTask::open(config, &mut core, clock::now())?;
         let status = Arc::new(Mutex::new(core.status()));
         let stats = Arc::new(CoreStats::default());
         let (membership, membership_writer) = membership_writer::watch(config, server_id(config));

@@ -190,3 +190,27 @@ fn a_server_that_is_standalone_again_forgets_the_members_that_never_joined() {
     assert_eq!(serving(&world), [true]);
     assert_eq!(world.core(1).replica.state().read().membership().config_text(), "");
 }
+
+#[test]
+fn an_old_copy_remains_one_when_the_server_that_showed_it_is_emptied() {
+    let mut world = restarted_with(3, false);
+    pass(&mut world, Millis(3_000));
+    let now = world.now;
+    world.core(1).record_conflict(2.into(), crate::identity::Conflict::NewerMembership, now);
+    world.core(1).peer_in_other_cluster(2.into(), true, now);
+    world.core(1).peer_without_cluster(2.into());
+    pass(&mut world, Millis(3_000));
+    assert_eq!(world.core(1).status().expansion, Some(Expansion::Outdated(vec![2.into()])));
+}
+
+#[test]
+fn a_copy_of_the_only_member_takes_the_address_in_its_file() {
+    let mut world = restarted_with(1, true);
+    let line = ServerSpec::parse("lab:1:2;3").unwrap();
+    let settings = &mut world.core(1).settings;
+    settings.replicated.reconfig_enabled = true;
+    settings.own_members.get_mut(&1.into()).unwrap().spec = line.clone();
+    pass(&mut world, Millis(3_000));
+    assert_eq!(world.core(1).replica.state().read().membership().lines(), [(1.into(), line)].into());
+    assert_eq!(serving(&world), [true]);
+}

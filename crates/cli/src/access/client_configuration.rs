@@ -136,7 +136,9 @@ impl Reader<'_> {
     /// Most unknown properties are for the JVM, or for the server that shares `JVMFLAGS`.
     fn add_flags(&mut self, flags: &JvmFlags) {
         self.problems.extend(flags.has_joined_secret.then(|| (None, jvm_flags::JOINED.to_owned())));
-        for (key, value) in flags.properties.iter().filter(|(key, _)| !key.contains("quorum")) {
+        for (key, value) in
+            flags.properties.iter().filter(|(key, _)| !key.contains("quorum") && !key.contains("audit"))
+        {
             match suggest(key).filter(|_| name_of(key).is_none()) {
                 Some(near) if !near.starts_with("ostler.") => {
                     self.warnings.push(
@@ -427,7 +429,7 @@ mod tests {
         assert!(with_flags("", "-Dostler.servers=lab").unwrap_err().contains("did you mean ostler.server?"));
         let found = with_flags(
             "",
-            "-Dzookeeper.client.secur=true -Dzookeeper.ssl.quorum.keyStore.location=k -Dostler.tickMs=9",
+            "-Dzookeeper.client.secur=true -Dzookeeper.ssl.quorum.keyStore.location=k -Dostler.audit.file=a",
         );
         let [warning] = &found.unwrap().warnings[..] else { panic!() };
         assert!(warning.ends_with("did you mean zookeeper.client.secure?"), "{warning}");

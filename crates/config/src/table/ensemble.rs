@@ -75,7 +75,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "(10 s)",
         "ticks",
         "Sets the longest outage between servers, in units of `tickTime`, during which a server keeps its \
-         clients connected. No connection waits for more than two thirds of its session timeout.",
+         clients connected. No connection waits for more than two thirds of its session timeout, or the whole timeout \
+         during an election.",
     ),
     no_effect(
         "connectToLearnerMasterLimit",

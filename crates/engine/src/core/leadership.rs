@@ -136,8 +136,10 @@ impl Core {
         let state = self.replica.state().read();
         let count = state.membership().members.len();
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
-        // A copy must not pass its original's address on to the servers that `reconfig` adds.
+        // A copy must not pass its original's address on to the servers that `reconfig` adds. The new version would hide a
+        // rollback from listed servers, so a file that has any keeps the stored line.
         let has_moved = is_starting
+            && self.settings.own_members.len() == 1
             && self.settings.replicated.reconfig_enabled
             && state.membership().lines().iter().any(|(server, stored)| {
                 let own = self

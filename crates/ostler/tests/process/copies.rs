@@ -211,6 +211,8 @@ fn a_file_from_before_the_growth_rejoins_but_a_disk_from_then_does_not_serve() {
     let mut ensemble = hosts();
     start_with(&mut ensemble, 1, &[1], "");
     create(&ensemble, 1, "/before");
+    // A server believes only peers that have its secret.
+    ensemble.wait_for_secret(&[1]);
     copy(&mut ensemble, 1, 4);
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["standalone"]);

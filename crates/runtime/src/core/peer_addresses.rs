@@ -349,8 +349,9 @@ impl KnownServers for PeerAddressBook {
         }
         let claim = ostler_node::membership_claim(&hello.from.members);
         // This server may have missed a change of all ports.
+        let stored = published.lines.get(&server).map(quorum_addresses).unwrap_or_default();
         let is_stranger =
-            is_stranger && !addresses.iter().all(|it| published.hosts.contains(&(server, it.host.clone())));
+            is_stranger && !addresses.iter().all(|it| stored.iter().any(|stored| stored.host == it.host));
         if !identity::follows_announcement(
             published.version,
             claim,

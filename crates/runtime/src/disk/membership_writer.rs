@@ -170,8 +170,9 @@ impl MembershipWatch {
             }
             return;
         }
-        // As in ZooKeeper, a single server writes nothing until the ensemble has grown.
-        let is_new = membership.version > self.written && (members.len() > 1 || self.is_split);
+        // As in ZooKeeper, a single server writes nothing until the ensemble has grown. Its file decides its address, though.
+        let has_moved = self.own.as_ref().is_some_and(|own| own.first.addresses != own.last.addresses);
+        let is_new = membership.version > self.written && (members.len() > 1 || self.is_split || has_moved);
         if is_new || self.proposed.is_some() {
             self.proposed = None;
             self.written = membership.version;
@@ -344,6 +345,15 @@ mod tests {
         grown.members.get_mut(&Slot(2)).unwrap().spec = ServerSpec::parse("0.0.0.0:1:2;3").unwrap();
         watch.observe(&grown, Zxid(9));
         assert_eq!(jobs.try_recv(), Ok(Job::Commit(lines(&[1, 2]), Zxid(5))));
+    }
+
+    #[test]
+    fn a_single_server_writes_its_new_address() {
+        let ((mut watch, jobs), mut moved) = (watching(0), membership(6, &[1], None));
+        watch.observe(&membership(5, &[1], None), Zxid(9));
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("new:1:2;3").unwrap();
+        watch.observe(&moved, Zxid(9));
+        assert_eq!(jobs.try_recv(), Ok(Job::Commit(moved.lines(), Zxid(6))));
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn introduce(server: &Server, hello: Hello) -> (TcpStream, Greeting) {
 }
 
 #[test]
-fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
+fn a_new_connection_of_an_admitted_process_replaces_the_servers_last_one() {
     let one = Server::new(1);
     let as_run = |incarnation| {
         let from = Myself { incarnation, ..myself(2) };
@@ -61,19 +61,10 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
     let (second, answer) = as_run(2);
     assert!(let_in(&answer));
     wait_closed(first);
-    assert!(!let_in(&as_run(1).1));
-    drop(second);
-    let returned = loop {
-        // Retry until the server notices that the second process has exited.
-        let (stream, answer) = as_run(1);
-        if let_in(&answer) {
-            break stream;
-        }
-    };
     // Its connection is lost without being noticed here.
-    let (_again, answer) = as_run(1);
+    let (_again, answer) = as_run(2);
     assert!(let_in(&answer), "{answer:?}");
-    wait_closed(returned);
+    wait_closed(second);
 }
 
 /// Sends a Hello as server 2 with proofs of `secrets`, runs `meanwhile`, and sends an empty third message.

@@ -10,8 +10,9 @@ use ostler_values::file::read;
 
 use crate::edited_file::{remove_beside, with_suffix};
 use crate::membership_files::{entries, name_of, referring_to};
+use crate::problem::one_problem;
 use crate::reader::dynamic_file;
-use crate::{ConfigError, EnsembleConfig, Loaded, MembershipFiles, Note, ServerConfig, one_problem};
+use crate::{ConfigError, EnsembleConfig, Loaded, MembershipFiles, Note, ServerConfig};
 
 const NAME: &str = "with-jvm-flags.cfg";
 

@@ -26,6 +26,7 @@ mod java;
 mod membership_files;
 mod model;
 mod other_formats;
+mod overrides;
 mod problem;
 mod reader;
 mod resolve;
@@ -47,6 +48,7 @@ pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;
 pub use ostler_types::member::is_everywhere;
 pub use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
+pub use overrides::Overrides;
 pub use problem::{ConfigError, Note, Problem};
 pub use reader::ReadFile;
 pub use summary::settings as shown;
@@ -60,6 +62,7 @@ use ostler_tls::{Password, exposed};
 use ostler_values::file::read as read_bytes;
 use ostler_values::{properties, secrets};
 
+use problem::one_problem;
 use reader::{Origin, RawSetting, Reader, dynamic_file, jvm_properties};
 use resolve::ResolveContext;
 
@@ -70,25 +73,6 @@ impl Loaded {
             tracing::warn!("{note}");
         }
     }
-}
-
-/// Command-line options that override settings.
-#[derive(Clone, Debug, Default)]
-pub struct Overrides {
-    /// Overrides `dataDir`, but not `dataLogDir`.
-    pub data_dir: Option<PathBuf>,
-    /// Overrides `dataLogDir`.
-    pub data_log_dir: Option<PathBuf>,
-    /// Overrides `ostler.takeOverLogDir`.
-    pub take_over_log_dir: Option<PathBuf>,
-    /// Overrides `clientPortAddress` and `clientPort`.
-    pub listen: Option<ListenAddress>,
-    /// Replaces the file `myid`. If both are present they must match.
-    pub server_id: Option<ServerId>,
-    /// `takeOverZooKeeper=true`.
-    pub take_over_zookeeper: bool,
-    /// `-D` options. Unlike the others, they yield to the file.
-    pub jvm_flags: JvmFlags,
 }
 
 /// Returns the settings of a server started without a file: local clients only, data in `./ostler-data`, hourly purges,
@@ -267,10 +251,6 @@ fn gather<'a>(
     jvm_properties::read(&mut reader, &overrides.jvm_flags);
     dynamic_file::read(&mut reader, read);
     Ok(reader)
-}
-
-fn one_problem(source: &str, text: String) -> ConfigError {
-    ConfigError::Invalid { from: source.to_owned(), problems: vec![Problem::new(source, None, text)] }
 }
 
 #[cfg(test)]

@@ -101,3 +101,7 @@ impl fmt::Display for ProblemList<'_> {
         Ok(())
     }
 }
+
+pub(crate) fn one_problem(source: &str, text: String) -> ConfigError {
+    ConfigError::Invalid { from: source.to_owned(), problems: vec![Problem::new(source, None, text)] }
+}

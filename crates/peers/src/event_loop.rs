@@ -149,7 +149,7 @@ impl Dialers {
     fn forget(&self, server_id: ServerId) {
         self.shared.dialer_wakers.borrow_mut().remove(&server_id);
         self.shared.offers.forget(server_id);
-        self.shared.located.forget(server_id);
+        self.shared.located.borrow_mut().remove(&server_id);
         self.shared.links.set_one_way(server_id, false);
     }
 

@@ -3,48 +3,32 @@
 //! A copy of a server can dial in its name and prove its secret, but does not answer at its address. Both ends need an answer to
 //! find each other, so a connection is not refused for this. It stays unread instead.
 
-use std::cell::RefCell;
-use std::collections::HashMap;
 use std::net::IpAddr;
 
 use ostler_engine::identity::Location;
 use ostler_types::ServerId;
-use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::handshake::HANDSHAKE_TIMEOUT;
 use crate::hello::{Myself, Refusal, RefusalCode};
 use crate::shared::Shared;
 
-#[derive(Default)]
-pub(crate) struct Located {
-    /// The incarnation that last answered the dialer of each server.
-    by_server: RefCell<HashMap<ServerId, u64>>,
-    changed: Notify,
-}
-
-impl Located {
-    pub fn forget(&self, server_id: ServerId) {
-        self.by_server.borrow_mut().remove(&server_id);
-    }
-}
-
 impl Shared {
     /// Records the process that has answered a server's dialer, and closes the link from the one before it.
     pub(crate) fn locate(&self, peer: &Myself) {
-        self.located.by_server.borrow_mut().insert(peer.server_id, peer.incarnation);
+        self.located.borrow_mut().insert(peer.server_id, peer.incarnation);
         self.connected.borrow_mut().close_other_process(peer);
-        self.located.changed.notify_waiters();
+        self.location_changed.notify_waiters();
     }
 
     /// Stops reading the messages of a server until it is found again.
     pub(crate) fn forget_location(&self, server_id: ServerId) {
-        self.located.forget(server_id);
+        self.located.borrow_mut().remove(&server_id);
         self.connected.borrow_mut().keep(|server| server != server_id);
     }
 
     pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
-        self.located.by_server.borrow().get(&peer.server_id) == Some(&peer.incarnation)
+        self.located.borrow().get(&peer.server_id) == Some(&peer.incarnation)
             || self.membership.admits(peer.server_id, Location::Unknown)
     }
 
@@ -52,7 +36,7 @@ impl Shared {
     pub(crate) async fn wait_until_admitted(&self, peer: &Myself) -> bool {
         let admitted = async {
             while !self.is_admitted(peer) {
-                self.located.changed.notified().await;
+                self.location_changed.notified().await;
             }
         };
         timeout(HANDSHAKE_TIMEOUT, admitted).await.is_ok()

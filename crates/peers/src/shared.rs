@@ -18,7 +18,6 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
-use crate::located::Located;
 use crate::offers::Offers;
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
@@ -73,7 +72,9 @@ pub struct Shared {
     pub links: Arc<Links>,
     pub connected: RefCell<InboundLinks>,
     pub(crate) offers: Offers,
-    pub(crate) located: Located,
+    /// The incarnation that last answered the dialer of each server.
+    pub(crate) located: RefCell<HashMap<ServerId, u64>>,
+    pub(crate) location_changed: Notify,
     /// The address of a listener if all are on loopback, until that has been logged.
     pub(crate) loopback_listener: Cell<Option<SocketAddr>>,
     /// [`UNAUTHENTICATED_GRACE`], except in tests.
@@ -123,7 +124,8 @@ impl Shared {
             links,
             connected: RefCell::default(),
             offers: Offers::default(),
-            located: Located::default(),
+            located: RefCell::default(),
+            location_changed: Notify::new(),
             loopback_listener: Cell::new(None),
             unauthenticated_grace: UNAUTHENTICATED_GRACE,
             log_throttle: RefCell::default(),

@@ -169,8 +169,8 @@ class Operator:
         for _ in range(2):
             self.first.run(fill(save.text(), {"staging1": staging.name}))
             staging.run(restore.text())
-            assert staging.wait_for("ostler shell get /app/config").strip() == "v1"
-            staging.run("ostler shell delete /app/config")
+            assert staging.wait_for(f"ostler shell --data-dir {DATA} get /app/config").strip() == "v1"
+            staging.run(f"ostler shell --data-dir {DATA} delete /app/config")
             self.check_data("v1")
         staging.run(f"dpkg --purge ostler; rm -rf {DATA}")
 

@@ -832,7 +832,7 @@ impl Core {
             membership: self.membership.clone(),
             peers: self.steady_progress(),
             pending: self.replica.pending(),
-            serving: self.replica.is_registered(),
+            serving: self.replica.is_registered() && self.expansion.is_complete,
             contact: self.lease.contact(),
             slowness: self.replicator.election_tick(),
             stalled_ms: self.leader.as_ref().map_or(self.status.stalled_ms, |l| l.expiry.stalled_ms()),
@@ -854,7 +854,7 @@ impl Core {
 
     /// Whether sessions can be opened here.
     pub fn is_serving(&self) -> bool {
-        self.replica.is_registered() && !self.status.diverged
+        self.replica.is_registered() && self.expansion.is_complete && !self.status.diverged
     }
 
     /// Returns the expiry deadline of each session. Empty unless this server leads.

@@ -53,6 +53,7 @@ fn pass(world: &mut World, ms: Millis) {
 fn serving(world: &World) -> Vec<bool> {
     let serves = |core: &Core| {
         assert_eq!(core.is_serving(), core.lease.holds_for_all(world.now));
+        assert_eq!(core.is_serving(), core.status().serving);
         assert!(!core.lease.is_cut_off(MonoTime::ZERO, world.now) || core.status().expansion.is_none());
         core.is_serving()
     };
@@ -116,13 +117,12 @@ fn another_leader_stops_a_server_that_serves_alone_but_no_majority() {
         pass(&mut world, Millis(3_000));
         let now = world.now;
         world.core(1).peer_in_other_cluster(3.into(), has_leader, now);
-        let holds_lease = |world: &World| world.cores[0].lease.holds_for_all(world.now);
-        assert_eq!(holds_lease(&world), serves);
+        assert_eq!(serving(&world)[0], serves);
         pass(&mut world, Millis(20_000));
-        assert_eq!(holds_lease(&world), serves);
+        assert_eq!(serving(&world)[0], serves);
         world.core(1).peer_without_cluster(3.into());
         pass(&mut world, Millis(200));
-        assert!(holds_lease(&world));
+        assert!(serving(&world)[0]);
     }
 }
 

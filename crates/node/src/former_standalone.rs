@@ -30,17 +30,17 @@ impl Recovered {
 }
 
 impl DataPaths {
-    /// Returns whether an operator has made this server the only member: by an import or a recovery, or by removing the others. A start
-    /// that does not allow for other voters, or for `reconfig` to add them, revokes that.
+    /// Returns whether `reconfig` has removed all other members, although the lines still list them. Release 0.5.0 also marked imported,
+    /// restored and recovered data. A start that does not allow for other voters, or for `reconfig` to add them, removes the mark.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn is_declared_only_member(&self, data: &Recovered, may_add_voters: bool) -> Result<bool, DataError> {
+    pub fn is_only_member(&self, may_add_voters: bool) -> Result<bool, DataError> {
         let is_marked = self.has_marker(&only_member_file())?;
         if is_marked && !may_add_voters {
             self.set_marker(&only_member_file(), false)?;
         }
-        Ok(may_add_voters && (is_marked || data.is_initial() && self.unused_backup(data)?.is_none()))
+        Ok(may_add_voters && is_marked)
     }
 
     /// Returns the last zxid of the backup that `data` was restored from, if no server has run with it. Other servers may have been
@@ -119,14 +119,11 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_is_declared_until_it_runs_without_other_voters() {
+    fn data_is_the_only_member_from_its_mark_until_it_runs_without_other_voters() {
         let paths = paths(Some(1));
-        let is_declared =
-            |may_add_voters| paths.is_declared_only_member(&start(&paths), may_add_voters).unwrap();
-        assert!(is_declared(true));
-        lead(&paths);
-        assert!(!is_declared(true), "it has not served as the only member");
+        let is_only_member = |may_add_voters| paths.is_only_member(may_add_voters).unwrap();
+        assert!(!is_only_member(true), "other hosts may have been recovered too");
         paths.mark_only_member().unwrap();
-        assert_eq!([true, true, false, true].map(is_declared), [true, true, false, false]);
+        assert_eq!([true, true, false, true].map(is_only_member), [true, true, false, false]);
     }
 }

@@ -99,9 +99,9 @@ pub(crate) enum Command {
     /// Start a new cluster from one disk after most are lost.
     ///
     /// The server must be stopped. Reports the directory's contents and the possible data loss, asks for confirmation,
-    /// and makes it the only member of a new cluster, with all entries on this disk. The old data is kept next to it.
-    /// Servers of the old cluster can never join the new one: start servers with empty data directories and add them
-    /// with `ostler reconfig`. All sessions expire.
+    /// and starts a new cluster with all entries on this disk. The old data is kept next to it. Servers of the old
+    /// cluster can never join the new one: start them with empty data directories. The cluster serves once a majority
+    /// of the voters in the server.N lines has joined. All sessions expire.
     Recover(Recover),
     /// Migrate a running ZooKeeper ensemble to Ostler, or back.
     ///

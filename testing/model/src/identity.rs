@@ -20,8 +20,8 @@ pub struct Rules {
     pub file_leads_there: bool,
     /// Row 4: only the process at a server's address counts as that server.
     pub address_identifies: bool,
-    /// Row 5: a restored server needs a majority of the listed voters.
-    pub restore_needs_majority: bool,
+    /// Row 5: a single or restored server needs a majority of the listed voters.
+    pub needs_majority: bool,
     /// Row 6: a later membership of the server's own cluster is a conflict.
     pub newer_is_conflict: bool,
     /// Row 7: a listed voter of another cluster is a conflict.
@@ -34,7 +34,7 @@ impl Rules {
     pub const ALL: Rules = Rules {
         file_leads_there: true,
         address_identifies: true,
-        restore_needs_majority: true,
+        needs_majority: true,
         newer_is_conflict: true,
         other_is_conflict: true,
         conflict_is_stored: true,
@@ -53,7 +53,6 @@ pub struct Copies {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
     Isolated,
-    /// A server that an operator has declared the only member is exempt, until it [finds another](Self::Yields).
     OneLeader,
     Yields,
 }
@@ -63,7 +62,9 @@ impl fmt::Display for Property {
         f.write_str(match self {
             Property::Isolated => "a copy whose file names other hosts reaches the original's ensemble",
             Property::OneLeader => "two servers lead",
-            Property::Yields => "a server serves alone although it has found a server with other data",
+            Property::Yields => {
+                "a single server may start a cluster although it has found a server with other data"
+            }
         })
     }
 }
@@ -76,8 +77,8 @@ pub enum Disk {
     Restored(u8),
     /// One of three voters.
     Member(u8),
-    /// The only member, by a recovery or by a rollback to one.
-    Declared(u8),
+    /// The data of a single server: recovered, imported, or rolled back to before its cluster grew.
+    Single(u8),
 }
 
 /// A state transition. Numbers are hosts.
@@ -87,7 +88,7 @@ pub enum Action {
     Copy {
         has_own_lines: bool,
     },
-    /// The host starts a cluster from its backup. Nominations may be outdated, so the model needs none.
+    /// The host starts a cluster from its data. Nominations may be outdated, so the model needs none.
     Start(usize),
     /// The first host completes a handshake with the second.
     Dial(usize, usize),
@@ -118,6 +119,10 @@ pub struct State {
 }
 
 impl Host {
+    fn has_conflict(&self) -> bool {
+        self.conflicts.contains(&true) || self.is_outdated
+    }
+
     fn with(disk: Disk) -> Host {
         Host {
             disk,
@@ -143,10 +148,10 @@ impl Copies {
     fn dial(&self, host: &mut Host, to: usize, found: Disk) {
         match (host.disk, found) {
             (Disk::Empty | Disk::Restored(_), Disk::Member(cluster)) => host.disk = Disk::Member(cluster),
-            (Disk::Declared(_), Disk::Empty | Disk::Restored(_)) => {
+            (Disk::Single(_), Disk::Empty | Disk::Restored(_)) => {
                 (host.conflicts[to], host.rivals[to]) = (false, false)
             }
-            (Disk::Declared(own), Disk::Member(other) | Disk::Declared(other)) => {
+            (Disk::Single(own), Disk::Member(other) | Disk::Single(other)) => {
                 host.rivals[to] = true;
                 host.is_outdated |= own == other && self.rules.newer_is_conflict;
                 host.conflicts[to] = own != other && self.rules.other_is_conflict;
@@ -169,11 +174,11 @@ impl Model for Copies {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         if state.operations < self.operations {
             let new = state.operations + 1;
-            for disk in [Disk::Empty, Disk::Restored(new), Disk::Declared(new)] {
+            for disk in [Disk::Empty, Disk::Restored(new), Disk::Single(new)] {
                 actions.extend((0..LISTED).map(|host| Action::Replace(host, disk)));
             }
             // The first cluster has grown from the first host.
-            actions.push(Action::Replace(0, Disk::Declared(0)));
+            actions.push(Action::Replace(0, Disk::Single(0)));
             if matches!(state.hosts[ORIGINAL].disk, Disk::Member(_)) {
                 actions.extend([false, true].map(|has_own_lines| Action::Copy { has_own_lines }));
             }
@@ -187,7 +192,8 @@ impl Model for Copies {
             actions.extend((0..LISTED).filter(|&to| to != from).map(|to| Action::Dial(from, to)));
             match host.disk {
                 Disk::Restored(_) => actions.push(Action::Start(from)),
-                Disk::Declared(_) => actions.push(Action::Forget(from)),
+                Disk::Single(_) if host.has_conflict() => actions.push(Action::Forget(from)),
+                Disk::Single(_) => actions.push(Action::Start(from)),
                 Disk::Member(_)
                     if host.vote.is_none() && (from != COPY || !self.rules.address_identifies) =>
                 {
@@ -211,9 +217,9 @@ impl Model for Copies {
                     (Host::with(state.hosts[ORIGINAL].disk), has_own_lines);
             }
             Action::Start(host) => {
-                if let Disk::Restored(cluster) = state.hosts[host].disk {
+                if let Disk::Restored(cluster) | Disk::Single(cluster) = state.hosts[host].disk {
                     next.hosts[host].disk = Disk::Member(cluster);
-                    next.hosts[host].leads_alone = !self.rules.restore_needs_majority;
+                    next.hosts[host].leads_alone = !self.rules.needs_majority;
                 }
             }
             Action::Dial(COPY, _) if state.copy_has_own_lines => return Err(Property::Isolated),
@@ -227,11 +233,7 @@ impl Model for Copies {
         if (0..LISTED).filter(|&host| next.leads(host)).count() > 1 {
             return Err(Property::OneLeader);
         }
-        if next
-            .hosts
-            .iter()
-            .any(|host| host.rivals.contains(&true) && !host.conflicts.contains(&true) && !host.is_outdated)
-        {
+        if next.hosts.iter().any(|host| host.rivals.contains(&true) && !host.has_conflict()) {
             return Err(Property::Yields);
         }
         Ok(next)
@@ -257,7 +259,7 @@ impl Model for Copies {
             Action::Copy { has_own_lines: false } => {
                 format!("host {COPY} becomes a clone of host {ORIGINAL}")
             }
-            Action::Start(host) => format!("host {host} starts a cluster from its backup"),
+            Action::Start(host) => format!("host {host} starts a cluster from its data"),
             Action::Dial(from, to) => format!("host {from} reaches host {to}"),
             Action::Vote(from, to) => format!("host {from} votes for host {to}"),
             Action::Forget(host) => format!("host {host} restarts without a network"),

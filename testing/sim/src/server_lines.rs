@@ -44,7 +44,7 @@ impl Server {
             let is_empty = core.status().membership.voters.is_empty();
             let settings =
                 LinesSettings { server, lines, follows_edits: true, is_migration_trial: false, is_empty };
-            // No simulated server is declared the only member, so none relies on them to stay out of service.
+            // No simulated server is marked as the only member, so none relies on them to stay out of service.
             let conflicts = self.home().conflicts().unwrap_or_default();
             // A real server only warns.
             LinesWatch::open(settings, core, conflicts, &self.home(), &mut drop, self.clock.now(at))

@@ -490,8 +490,9 @@ impl fmt::Display for NewCluster {
         }
         write!(
             f,
-            "Start the server with its configuration; then start the other servers with empty data \
-             directories and add each with `ostler reconfig --add`."
+            "Start the server with its configuration, and the other servers with empty data directories. \
+             It serves once a majority of the voters in its server.N lines has joined. To serve alone, \
+             remove the other servers' lines."
         )
     }
 }

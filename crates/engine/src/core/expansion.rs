@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 use super::Core;
 use crate::identity::{self, Conflict, Conflicts};
 
-/// Time that a server waits for evidence of a conflict before it acts on a majority or on its operator's declaration.
+/// Time that a server waits for evidence of a conflict before it adds servers or serves alone.
 const DISCOVERY_MS: Millis = Millis(1_000);
 const DISCARD: &str =
     "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
@@ -138,7 +138,7 @@ impl Core {
         if self.settings.own_members.values().any(|member| member.node.is_some() && !member.spec.votes()) {
             return Some(Expansion::Observer);
         }
-        // The listed members are about to be adopted, or else this server was declared the only one.
+        // The listed members are about to be adopted, or else `reconfig` has removed them.
         self.discovery(now).or(self.settings.adopts_all_lines.then_some(Expansion::Discovering))
     }
 

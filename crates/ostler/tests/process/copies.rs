@@ -191,7 +191,7 @@ fn a_conflict_outlasts_silence_and_restarts_and_ends_with_evidence() {
     let data = ensemble.data_dir(3);
     assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
     ensemble.start(3);
-    ensemble.wait_for_mode(3, &["leader"]);
+    wait_for_refusal(&ensemble, 3, "waits for 1 more of the voters");
     (1..=2).for_each(|id| ensemble.start(id));
     let conflict = "(server 1, server 2) have a copy of it or belong to another cluster";
     wait_for_refusal(&ensemble, 3, conflict);

@@ -82,20 +82,21 @@ fn servers_with_different_data_wait_for_the_operator_to_choose() {
 }
 
 #[test]
-fn a_recovered_server_serves_alone_across_restarts_but_not_beside_its_copy() {
+fn a_recovered_server_serves_alone_only_without_the_lines_of_others() {
     let mut ensemble = Ensemble::new(3);
     run_standalone(&mut ensemble, 1, true);
     let data = ensemble.data_dir(1);
     assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
     ensemble.back_up(1, &ensemble.data_dir(2));
     start_as_member(&mut ensemble, 1, true);
-    wait_for("the marker", || data.join("ostler/only-member").exists());
+    wait_for_reason(&ensemble, 1, "To serve alone, remove the other servers' lines");
+    start_as_member(&mut ensemble, 2, true);
+    wait_for_reason(&ensemble, 2, "(server 1) have a copy");
     ensemble.stop(1);
+    ensemble.configure(1, &[(1, "participant")], "standaloneEnabled=false");
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["leader"]);
-    // A slow machine could miss the refusal within the one second that a declared member waits for it.
-    start_as_member(&mut ensemble, 2, false);
-    wait_for_reason(&ensemble, 2, "(server 1) have a copy");
+    assert_eq!(ensemble.members(1), [1]);
 }
 
 #[test]

@@ -41,8 +41,10 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     assert_ne!(lines[0]["cluster_id"], lines[1]["cluster_id"]);
 
     ensemble.start(1);
-    ensemble.wait_for_mode(1, &["leader"]);
-    assert_eq!(ensemble.members(1), [1]);
+    ensemble.wait_for_log(1, "waits for 1 more of the voters");
+    assert_eq!(ensemble.mode(1), None);
+    ensemble.start(2);
+    ensemble.leader(&[1, 2]);
     block_on(async {
         let client = ensemble.client(1).await;
         assert_eq!(client.get_data("/kept", false).await.unwrap().0.unwrap(), b"v");
@@ -51,11 +53,9 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
         let next = client.exists("/new", false).await.unwrap().unwrap().czxid;
         assert!((next.0 - token.0) >> 32 > 1_000, "the survivor may have missed elections: {token}, {next}");
     });
-    // A server with an empty disk is added, and one with old data is rejected.
+    // Earlier releases needed this command.
+    assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2, 3]);
     ensemble.start(3);
-    ensemble.start_to_join(2);
-    assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
-    ensemble.wait_for_mode(2, &["follower"]);
     ensemble.wait_for_log(3, "belongs to cluster");
     assert_eq!(ensemble.mode(3), None);
 }

@@ -208,9 +208,7 @@ pub(super) fn adopts_all_lines(
     let is_outdated = |version| members.members.len() == 1 && version > members.version;
     let may_add_voters = config.reconfig_enabled
         && config.ensemble.as_ref().is_some_and(|it| it.has_other_voters() && !is_outdated(it.version));
-    let is_declared =
-        ostler_datadir::recovery::data_paths(&config.data).is_declared_only_member(data, may_add_voters)?;
-    Ok(!is_declared)
+    Ok(!ostler_datadir::recovery::data_paths(&config.data).is_only_member(may_add_voters)?)
 }
 
 /// Returns the server id that peers and clients see.

@@ -20,8 +20,6 @@ pub struct Lab {
     pub places: BTreeMap<u8, String>,
     /// The hosts with data, if the lab was made in a way that may end in a refusal. Otherwise it must serve.
     pub may_refuse: Vec<u8>,
-    /// The host on which the others have to be added by `reconfig`.
-    pub founder: Option<u8>,
 }
 
 impl Operator {
@@ -92,8 +90,6 @@ impl Operator {
         let mut lab = self.lab_of(members, spare);
         if !must_serve {
             lab.may_refuse = on.iter().copied().map(spare).collect();
-        } else if source == Some(Source::Recover) && self.uses_reconfig && members.0.len() > 1 {
-            lab.founder = Some(spare(on[0]));
         }
         self.start_lab(lab).map(|()| true)
     }
@@ -161,12 +157,7 @@ impl Operator {
             (id, host.place(votes, host.ports.quorum))
         };
         let places = members.0.iter().map(place).collect();
-        Lab {
-            hosts: members.ids().into_iter().map(host_of).collect(),
-            places,
-            may_refuse: Vec::new(),
-            founder: None,
-        }
+        Lab { hosts: members.ids().into_iter().map(host_of).collect(), places, may_refuse: Vec::new() }
     }
 
     fn start_lab(&mut self, lab: Lab) -> Result<()> {

@@ -35,7 +35,6 @@ impl Operator {
         self.cloned.clone().into_iter().try_for_each(|id| self.check_clone_is_named(spare(id)))?;
         let Some(lab) = self.lab.clone() else { return Ok(()) };
         if lab.may_refuse.is_empty() {
-            lab.founder.into_iter().try_for_each(|id| self.require_members(id, &lab.places))?;
             self.require_service(&lab.hosts, Check::Procedure)?;
             self.keep_leader(&lab.hosts, |operator| operator.site.sleep(CONTACT))?;
             self.check_lab_writes(&lab)?;

@@ -19,7 +19,7 @@ fn each_rule_is_needed() {
     for (rules, property) in [
         (Rules { file_leads_there: false, ..Rules::ALL }, Property::Isolated),
         (Rules { address_identifies: false, ..Rules::ALL }, Property::OneLeader),
-        (Rules { restore_needs_majority: false, ..Rules::ALL }, Property::OneLeader),
+        (Rules { needs_majority: false, ..Rules::ALL }, Property::OneLeader),
         (Rules { newer_is_conflict: false, ..Rules::ALL }, Property::Yields),
         (Rules { other_is_conflict: false, ..Rules::ALL }, Property::Yields),
         (Rules { conflict_is_stored: false, ..Rules::ALL }, Property::Yields),

@@ -61,8 +61,11 @@ impl Contact {
         match dialed {
             Ok(connection) if connection.version >= OFFER_VERSION => Contact::Current,
             Ok(_) => Contact::Older,
-            // This server may lack the secret because it cannot be dialed. A refusal states no version.
-            Err(DialError::RefusedByThem { refusal, .. }) if refusal.code == RefusalCode::Unproven => {
+            // This server may lack the secret because it cannot be dialed, or be the clone of a replaced disk. The answer to
+            // an offer tells both sides. A refusal states no version.
+            Err(DialError::RefusedByThem { refusal, .. })
+                if matches!(refusal.code, RefusalCode::Unproven | RefusalCode::OtherDisk) =>
+            {
                 Contact::Current
             }
             Err(_) => Contact::None,

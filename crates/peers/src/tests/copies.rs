@@ -91,3 +91,20 @@ fn another_name_for_the_same_host_keeps_the_link() {
         assert_eq!(two.wait_frames(1, 1), ["frame"]);
     }
 }
+
+#[test]
+fn the_clone_of_a_replaced_disk_is_named_on_both_sides() {
+    let (mut one, mut member) = (first(false), Server::new(2));
+    one.peers.set_targets(vec![member.target()]);
+    member.peers.set_targets(vec![one.target()]);
+    one.wait_up(2);
+    member.wait_up(1);
+    assert_eq!(member.send(&one, b"member"), Sent::Queued);
+    one.wait_frames(2, 1);
+    let old_disk = Myself { node_id: 0xdd, incarnation: 77, ..myself(2) };
+    let mut clone = Server::with(PeerSettings::default(), old_disk, PeerStatus::Member);
+    clone.peers.set_targets(vec![one.target()]);
+    for server in [&mut clone, &mut one] {
+        assert!(refusal(server).contains("where another process answers"));
+    }
+}

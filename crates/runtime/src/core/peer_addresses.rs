@@ -29,8 +29,6 @@ pub struct PeerAddressBook {
     config: EnsembleConfig,
     /// The replicated state; `None` while this server is uninitialized.
     state: Mutex<Option<SharedState>>,
-    /// Addresses that servers of this cluster have announced in their Hello.
-    announced: Mutex<BTreeMap<ServerId, Vec<PeerAddress>>>,
     /// The values last passed to the peer transport.
     published: Mutex<Published>,
     is_stale: AtomicBool,
@@ -64,12 +62,18 @@ struct Published {
     foreign: ForeignLines,
     /// Every host that a server has had in the membership, or in an outdated announcement, since the start.
     hosts: BTreeSet<(ServerId, String)>,
-    /// The version of the membership with which a server has announced an address.
-    announced_at: BTreeMap<ServerId, Zxid>,
+    announced: BTreeMap<ServerId, Announcement>,
     /// The lines in effect that are not foreign.
     lines: ServerLines,
     /// The version of the membership.
     version: Zxid,
+}
+
+/// The addresses that a server of this cluster has announced in its Hello.
+struct Announcement {
+    addresses: Vec<PeerAddress>,
+    /// The version of its membership, unless its release states none.
+    version: Option<Zxid>,
 }
 
 impl PeerAddressBook {
@@ -77,7 +81,6 @@ impl PeerAddressBook {
         PeerAddressBook {
             config,
             state: Mutex::new(None),
-            announced: Mutex::new(BTreeMap::new()),
             published: Mutex::new(Published::default()),
             is_stale: AtomicBool::new(true),
             policy: PeerPolicy::default(),
@@ -147,7 +150,7 @@ impl PeerAddressBook {
             }
             None => Default::default(),
         };
-        let mut published = self.published.lock();
+        let published = &mut *self.published.lock();
         let is_current = self.policy.sole_voter.is_some() || self.has_served.load(Ordering::Relaxed);
         published.foreign.filter(&self.config, &mut lines, is_current);
         published.lines =
@@ -158,14 +161,11 @@ impl PeerAddressBook {
             let newest = own.iter().find(|line| !line.has_wildcard()).unwrap_or(self.config.this());
             peers.set_members(ostler_node::members_text(&self.config.servers, newest) + &claim);
         }
-        // A removed server is no longer dialed. It learns of its removal when it reconnects.
-        self.announced
-            .lock()
-            .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
-        // The membership has caught up with these announcements.
-        self.announced.lock().retain(|server, addresses| {
-            let Some(lines) = lines.get(server) else { return true };
-            let is_outdated = published.announced_at.get(server).is_some_and(|&at| at <= version);
+        published.announced.retain(|server, Announcement { addresses, version: announced_at }| {
+            // A removed server is no longer dialed. It learns of its removal when it reconnects.
+            let Some(lines) = lines.get(server) else { return !published.members.contains(server) };
+            // The membership may have caught up with the announcement.
+            let is_outdated = announced_at.is_some_and(|at| at <= version);
             if is_outdated {
                 published.hosts.extend(addresses.iter().map(|address| (*server, address.host.clone())));
             }
@@ -174,11 +174,15 @@ impl PeerAddressBook {
         published.members = lines.keys().copied().collect();
         published.has_had_others |= !lines.is_empty();
         // A single server dials the configured ones too, to find out whether they belong to another cluster.
-        let mut targets =
-            self.targets(published.has_had_others.then(|| lines.clone()), &own, &published.targets);
+        let mut targets = self.targets(
+            published.has_had_others.then(|| lines.clone()),
+            &own,
+            &published.targets,
+            &published.announced,
+        );
         for target in &mut targets {
             if let Some(lines) = lines.get(&target.server_id) {
-                self.remove_former_hosts(target, lines, &mut published.hosts);
+                self.remove_former_hosts(target, lines, published);
             }
         }
         if published.targets != targets {
@@ -198,6 +202,7 @@ impl PeerAddressBook {
         lines: Option<BTreeMap<ServerId, Vec<ServerSpec>>>,
         own: &[ServerSpec],
         before: &[PeerTarget],
+        announced: &BTreeMap<ServerId, Announcement>,
     ) -> Vec<PeerTarget> {
         let configured = self.config.servers.iter().filter(|(server, _)| **server != self.config.server_id);
         let configured: BTreeMap<ServerId, Vec<PeerAddress>> =
@@ -210,7 +215,7 @@ impl PeerAddressBook {
         } else {
             configured.clone()
         };
-        for (&server, addresses) in &*self.announced.lock() {
+        for (&server, Announcement { addresses, .. }) in announced {
             now.entry(server).or_default().extend(addresses.iter().cloned());
         }
         let taken: Vec<PeerAddress> =
@@ -236,19 +241,14 @@ impl PeerAddressBook {
     }
 
     /// Removes the hosts that a server with these `lines` has left. If its disk was copied, the original may start there again.
-    fn remove_former_hosts(
-        &self,
-        target: &mut PeerTarget,
-        lines: &[ServerSpec],
-        known: &mut BTreeSet<(ServerId, String)>,
-    ) {
-        let server = target.server_id;
+    fn remove_former_hosts(&self, target: &mut PeerTarget, lines: &[ServerSpec], published: &mut Published) {
+        let (server, known) = (target.server_id, &mut published.hosts);
         let mut current: Vec<PeerAddress> = lines.iter().flat_map(quorum_addresses).collect();
         known.extend(current.iter().map(|address| (server, address.host.clone())));
         // The server may be moving back, by an edit or by a change that this one has not applied.
         let edited = self.config.servers.get(&server).filter(|_| !self.policy.has_reconfig);
         current.extend(edited.into_iter().flat_map(quorum_addresses));
-        current.extend(self.announced.lock().get(&server).into_iter().flatten().cloned());
+        current.extend(published.announced.get(&server).into_iter().flat_map(|it| it.addresses.clone()));
         target.addresses.retain(|address| {
             current.iter().any(|it| it.host == address.host || is_everywhere(&it.host))
                 || !known.contains(&(server, address.host.clone()))
@@ -257,7 +257,7 @@ impl PeerAddressBook {
 
     /// Forgets the announced address of a server whose process has exited. It announces itself again after a restart.
     pub(crate) fn peer_exited(&self, server: ServerId) {
-        if self.announced.lock().remove(&server).is_some() {
+        if self.published.lock().announced.remove(&server).is_some() {
             self.mark_stale();
         }
     }
@@ -364,12 +364,9 @@ impl KnownServers for PeerAddressBook {
         if dialed.is_some_and(|target| addresses.iter().all(|address| target.addresses.contains(address))) {
             return;
         }
-        match claim {
-            Some(claim) => published.announced_at.insert(server, claim.version),
-            None => published.announced_at.remove(&server),
-        };
-        drop(published);
-        self.announced.lock().insert(server, addresses);
+        published
+            .announced
+            .insert(server, Announcement { addresses, version: claim.map(|claim| claim.version) });
         self.mark_stale();
     }
 
@@ -494,18 +491,27 @@ pub(crate) mod tests {
             ])
         };
         let own = [spec("a:1:9")];
-        let before = address_book.targets(None, &[], &[]);
+        let before = address_book.targets(None, &[], &[], &BTreeMap::new());
         assert_eq!(shown(&before), ["2 b:1", "3 c:1"], "as configured, while nothing else is known");
-        let proposed = address_book.targets(Some(lines(&["b:2:9", "b:1:9"], "c:1:9")), &own, &before);
+        let proposed =
+            address_book.targets(Some(lines(&["b:2:9", "b:1:9"], "c:1:9")), &own, &before, &BTreeMap::new());
         assert_eq!(shown(&proposed), ["2 b:2 b:1", "3 c:1"]);
-        let done = address_book.targets(Some(lines(&["b:2:9"], "c:1:9")), &own, &proposed);
+        let done = address_book.targets(Some(lines(&["b:2:9"], "c:1:9")), &own, &proposed, &BTreeMap::new());
         assert_eq!(done, proposed, "a server may not have opened the new one yet");
-        let swapped = address_book.targets(Some(lines(&["c:1:9"], "b:1:9")), &own, &done);
+        let swapped = address_book.targets(Some(lines(&["c:1:9"], "b:1:9")), &own, &done, &BTreeMap::new());
         assert_eq!(shown(&swapped), ["2 c:1 b:2", "3 b:1"], "the old one is another server's by now");
-        let removed =
-            address_book.targets(Some(BTreeMap::from([(3.into(), vec![spec("b:1:9")])])), &own, &swapped);
+        let removed = address_book.targets(
+            Some(BTreeMap::from([(3.into(), vec![spec("b:1:9")])])),
+            &own,
+            &swapped,
+            &BTreeMap::new(),
+        );
         assert_eq!(shown(&removed), ["3 b:1 c:1"]);
-        assert_eq!(address_book.targets(Some(BTreeMap::new()), &own, &removed), [], "it is the only member");
+        assert_eq!(
+            address_book.targets(Some(BTreeMap::new()), &own, &removed, &BTreeMap::new()),
+            [],
+            "it is the only member"
+        );
     }
 
     #[test]
@@ -546,11 +552,13 @@ pub(crate) mod tests {
     #[test]
     fn a_server_is_dialed_at_its_announced_address() {
         let address_book = address_book();
-        let announce =
-            |line: &str| address_book.announced.lock().insert(3.into(), quorum_addresses(&spec(line)));
-        announce("c:5:9");
+        let announced =
+            [(3.into(), Announcement { addresses: quorum_addresses(&spec("c:5:9")), version: None })];
         let lines = BTreeMap::from([(2.into(), vec![spec("b:1:9")]), (3.into(), vec![spec("c:1:9")])]);
-        assert_eq!(shown(&address_book.targets(Some(lines), &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
+        assert_eq!(
+            shown(&address_book.targets(Some(lines), &[spec("a:1:9")], &[], &announced.into())),
+            ["2 b:1", "3 c:1 c:5"]
+        );
     }
 
     #[test]
@@ -568,7 +576,7 @@ pub(crate) mod tests {
         let only_b = [format!("2 {b}")];
         assert_eq!(dialed(), only_b);
         call(2, &lines[1]);
-        assert!(address_book.announced.lock().is_empty(), "it is dialed there anyway");
+        assert!(address_book.published.lock().announced.is_empty(), "it is dialed there anyway");
         call(1, &lines[2]);
         call(3, &format!("0.0.0.0:{}:9", c.port()));
         assert_eq!(dialed(), only_b, "neither says where another server is");
@@ -668,10 +676,15 @@ pub(crate) mod tests {
     fn a_host_that_a_server_has_left_is_no_longer_dialed() {
         let address_book =
             address_book().with_policy(PeerPolicy { has_reconfig: true, ..PeerPolicy::default() });
-        let (mut targets, mut hosts) = (Vec::new(), BTreeSet::new());
+        let (mut targets, mut published) = (Vec::new(), Published::default());
         for (line, expected) in [("b:1:9", "2 b:1"), ("b:2:9", "2 b:2 b:1"), ("x:1:9", "2 x:1")] {
-            targets = address_book.targets(Some([(2.into(), vec![spec(line)])].into()), &[], &targets);
-            address_book.remove_former_hosts(&mut targets[0], &[spec(line)], &mut hosts);
+            targets = address_book.targets(
+                Some([(2.into(), vec![spec(line)])].into()),
+                &[],
+                &targets,
+                &BTreeMap::new(),
+            );
+            address_book.remove_former_hosts(&mut targets[0], &[spec(line)], &mut published);
             assert_eq!(shown(&targets), [expected]);
         }
     }
@@ -679,7 +692,8 @@ pub(crate) mod tests {
     #[test]
     fn only_so_many_addresses_of_a_server_are_tried() {
         let many = (1..=20).map(|port| spec(&format!("b:{port}:99"))).collect();
-        let targets = address_book().targets(Some(BTreeMap::from([(2.into(), many)])), &[], &[]);
+        let targets =
+            address_book().targets(Some(BTreeMap::from([(2.into(), many)])), &[], &[], &BTreeMap::new());
         assert_eq!(targets[0].addresses.len(), MAX_ADDRESSES);
     }
 }

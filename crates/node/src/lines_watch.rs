@@ -43,7 +43,7 @@ pub struct LinesWatch {
 }
 
 /// A change to the files in `dataDir`. They must be written in order.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinesRecord {
     /// The membership has followed the edit to these lines.
     Followed(ServerLines),

@@ -1,7 +1,5 @@
 //! Runs [`ostler_node::LinesWatch`]: writes its records, and logs and publishes its notice.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use ostler_config::ServerConfig;
@@ -16,9 +14,10 @@ pub struct LinesTask {
     watch: LinesWatch,
     admits_prospects: bool,
     paths: DataPaths,
-    /// The thread that writes the last record.
-    writer: Option<JoinHandle<()>>,
-    has_unstored_conflicts: Arc<AtomicBool>,
+    /// The records that wait for the writer, oldest first.
+    queued: Vec<LinesRecord>,
+    /// The thread that writes records, because the core must not wait for a disk.
+    writer: Option<JoinHandle<Option<LinesRecord>>>,
 }
 
 /// Whether a server that is no member can authenticate. The secret that the servers generate is given only to members.
@@ -47,7 +46,7 @@ impl LinesTask {
             admits_prospects: has_configured_secret(config) && !config.sessions.is_migration_trial,
             paths,
             writer: None,
-            has_unstored_conflicts: Arc::default(),
+            queued: Vec::new(),
         }))
     }
 
@@ -65,23 +64,10 @@ impl LinesTask {
         if !self.watch.is_due(core, now) {
             return;
         }
-        let retry = self
-            .has_unstored_conflicts
-            .swap(false, Ordering::Relaxed)
-            .then(|| LinesRecord::Conflicts(core.conflicts().clone()));
-        for record in self.watch.check(core, state, now).into_iter().chain(retry) {
-            // The core must not wait for a disk.
-            let (paths, thread) =
-                (self.paths.clone(), std::thread::Builder::new().name("ostler-lines".to_owned()));
-            let (previous, must_retry) = (self.writer.take(), self.has_unstored_conflicts.clone());
-            let write = move || {
-                let _ = previous.map(JoinHandle::join);
-                if let Err(error) = record.write(&paths) {
-                    must_retry.fetch_or(matches!(record, LinesRecord::Conflicts(_)), Ordering::Relaxed);
-                    warn(error);
-                }
-            };
-            self.writer = thread.spawn(write).map_err(warn).ok();
+        self.queued.extend(self.watch.check(core, state, now));
+        if self.writer.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.join_writer();
+            self.start_writer();
         }
         let notice = self.watch.notice();
         if faults.set_lines_notice(notice) {
@@ -91,14 +77,69 @@ impl LinesTask {
             }
         }
     }
+
+    fn start_writer(&mut self) {
+        if self.queued.is_empty() {
+            return;
+        }
+        let (records, paths) = (self.queued.clone(), self.paths.clone());
+        match std::thread::Builder::new()
+            .name("ostler-lines".to_owned())
+            .spawn(move || write(records, &paths))
+        {
+            Ok(writer) => (self.writer, self.queued) = (Some(writer), Vec::new()),
+            Err(error) => warn(error),
+        }
+    }
+
+    fn join_writer(&mut self) {
+        if let Some(Ok(Some(unwritten))) = self.writer.take().map(JoinHandle::join) {
+            self.queued.insert(0, unwritten);
+        }
+    }
 }
 
 impl Drop for LinesTask {
     fn drop(&mut self) {
-        let _ = self.writer.take().map(JoinHandle::join);
+        self.join_writer();
+        write(std::mem::take(&mut self.queued), &self.paths);
     }
+}
+
+/// Writes records in order. Returns the newest conflicts if they must be written again.
+fn write(records: Vec<LinesRecord>, paths: &DataPaths) -> Option<LinesRecord> {
+    let mut unwritten = None;
+    for record in records {
+        let has_failed = record.write(paths).map_err(warn).is_err();
+        if matches!(record, LinesRecord::Conflicts(_)) {
+            unwritten = has_failed.then_some(record);
+        }
+    }
+    unwritten
 }
 
 fn warn(error: impl std::fmt::Display) {
     tracing::warn!(%error, "cannot keep track of edits to the server.N lines, or of conflicts with their servers");
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_engine::identity::{Conflict, Conflicts};
+
+    use super::*;
+
+    #[test]
+    fn only_the_newest_conflicts_are_written_again_after_a_failure() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        let paths = DataPaths { data_dir: directory.path().to_owned(), ..recovery::data_paths(&config.data) };
+        let conflicts = |server: u8| Conflicts::from([(server.into(), Conflict::OtherCluster)]);
+        let subdirectory = directory.path().join(ostler_storage::SUBDIRECTORY);
+        std::fs::write(&subdirectory, "").unwrap();
+        let unwritten = write([2, 3].map(conflicts).map(LinesRecord::Conflicts).into(), &paths).unwrap();
+        std::fs::remove_file(&subdirectory).unwrap();
+        std::fs::create_dir(&subdirectory).unwrap();
+        assert_eq!(write(vec![unwritten], &paths), None);
+        assert_eq!(paths.conflicts().unwrap(), conflicts(3));
+    }
 }

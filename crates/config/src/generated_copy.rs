@@ -2,7 +2,6 @@
 //! never reached the real file.
 
 use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use ostler_types::member::ServerSpec;
@@ -10,6 +9,7 @@ use ostler_values::file::read;
 
 use crate::edited_file::{remove_beside, with_suffix};
 use crate::membership_files::{entries, name_of, referring_to};
+use crate::model::is_loopback;
 use crate::problem::one_problem;
 use crate::reader::dynamic_file;
 use crate::{ConfigError, EnsembleConfig, Loaded, MembershipFiles, Note, ServerConfig};
@@ -115,9 +115,6 @@ impl GeneratedCopy {
 
 /// Whether a line fits any host.
 fn is_local(line: &ServerSpec) -> bool {
-    let is_loopback = |host: &str| {
-        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-    };
     line.has_wildcard() || line.addresses.iter().all(|address| is_loopback(&address.host))
 }
 

@@ -9,7 +9,11 @@ use ostler_tree::{Membership, ServerLines, State};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{NodeId, ServerId, Zxid};
 
-/// Where a process that claims to be a server was found.
+/// The remedy for a server whose data is not wanted.
+pub const DISCARD: &str =
+    "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
+
+/// The location of a process, relative to the address of the server that it claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
     /// It has answered at the server's address, or offers connections from there while no process answers.

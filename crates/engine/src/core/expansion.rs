@@ -8,12 +8,10 @@ use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::Core;
-use crate::identity::{self, Conflict, Conflicts};
+use crate::identity::{self, Conflict, Conflicts, DISCARD};
 
 /// Time that a server waits for evidence of a conflict before it adds servers or serves alone.
 const DISCOVERY_MS: Millis = Millis(1_000);
-const DISCARD: &str =
-    "stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start it again";
 const FORGET: &str = "stop this server, delete ostler/conflicts in dataDir, and start it again";
 
 /// The reason why a server does not serve yet, although its cluster may have a leader.

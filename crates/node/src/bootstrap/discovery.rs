@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_engine::identity::DISCARD;
 use ostler_engine::identity::is_stranger;
 use ostler_storage::Identity;
 use ostler_tree::Member;
@@ -476,8 +477,7 @@ impl Discovery {
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
             Some(PeerStatus::Replaceable { .. }) if matches!(this, PriorData::Restored(_)) => format!(
                 "{this}, but servers in its server.N lines (seen at {servers}) belong to another cluster; on each server \
-                 whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and \
-                 start it again"
+                 whose data is not wanted, {DISCARD}"
             ),
             Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \

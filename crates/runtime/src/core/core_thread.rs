@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
-use ostler_engine::identity::Conflict;
+use ostler_engine::identity::{Conflict, DISCARD};
 use ostler_engine::{
     Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, LINES_VERSION, Recorder, SessionEnd,
     SharedState,
@@ -422,8 +422,7 @@ impl CoreThread {
             PeerEvent::OtherCluster { server_id, has_leader } => {
                 self.resources.faults().other_cluster.set(format!(
                     "it has no quorum, and server {server_id} belongs to another cluster or has a copy of its data; on each \
-                     server whose data is not wanted, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, \
-                     and start it again"
+                     server whose data is not wanted, {DISCARD}"
                 ));
                 self.core.peer_in_other_cluster(server_id, has_leader, now);
             }

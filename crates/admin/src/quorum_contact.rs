@@ -2,6 +2,7 @@
 
 use ostler_diagnosis::health::no_quorum;
 use ostler_engine::Presence;
+use ostler_types::quorum::Quorum;
 
 use crate::handle::ServerHandle;
 
@@ -41,7 +42,7 @@ impl MissingVoters {
 
     pub(crate) fn among(voters: &[i64], is_reachable: impl Fn(i64) -> bool) -> Option<MissingVoters> {
         let ids: Vec<i64> = voters.iter().copied().filter(|&id| !is_reachable(id)).collect();
-        let is_cut_off = !ids.is_empty() && (voters.len() - ids.len()) * 2 <= voters.len();
+        let is_cut_off = !ids.is_empty() && !Quorum::of(voters.len()).is_met_without(ids.len());
         is_cut_off.then_some(MissingVoters { ids, voters: voters.len(), is_one_way: false })
     }
 

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use ostler_storage::Identity;
 use ostler_types::NodeId;
+use ostler_types::quorum::Quorum;
 use serde::{Deserialize, Serialize, Serializer};
 
 /// The limits of a backup as evidence.
@@ -89,7 +90,7 @@ impl LogEnd {
         let compared = voters.iter().filter(|voter| nodes.contains(&hex(voter.0))).count();
         // A member that has not received the log yet has no voters either.
         let is_standalone = voters.is_empty() && self.index > 0 && self.status == DirStatus::Stopped;
-        if is_standalone || 2 * compared > voters.len() {
+        if is_standalone || Quorum::of(voters.len()).is_met_by(compared) {
             Completeness::Proven
         } else if others.is_empty() {
             self.alone()

@@ -6,6 +6,7 @@ mod gauge;
 mod round_trips;
 
 use ostler_diagnosis::survival::{Fault, Survival};
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Term};
 
@@ -142,7 +143,7 @@ impl ServiceView {
     }
 
     pub fn quorum_size(&self) -> usize {
-        self.voters().count() / 2 + 1
+        Quorum::of(self.voters().count()).size()
     }
 
     /// Returns the failure tolerance. A follower's view lacks the progress of the other disks, and the servers that it cannot reach.

@@ -4,6 +4,7 @@
 use ostler_engine::identity::Conflicts;
 use ostler_engine::{Core, SharedState};
 use ostler_tree::{LinesDifference, Membership, ServerLines};
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ServerId, Zxid};
 
@@ -185,7 +186,7 @@ impl LinesWatch {
             LinesDifference::Role(server) => format!("server {server} has another role"),
             LinesDifference::Address(server) => format!("server {server} has another address"),
         };
-        let (voters, needed) = (members.voters.len(), members.voters.len() / 2 + 1);
+        let (voters, needed) = (members.voters.len(), Quorum::of(members.voters.len()).size());
         let remedy = if is_migration_trial {
             "edits take effect only at a restart after the migration trial".to_owned()
         } else if self.before_edit.is_some() || self.is_new_disk {

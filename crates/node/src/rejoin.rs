@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_engine::{CoreError, CoreStatus};
 use ostler_replication::HistoryError;
 use ostler_types::ServerId;
+use ostler_types::quorum::Quorum;
 
 /// Detects the conditions for a rejoin. Its methods return the reason to discard the data, if there is one.
 pub struct Rejoin {
@@ -64,7 +65,8 @@ impl Rejoin {
     }
 
     fn is_majority_in(&self, cluster_id: u64) -> bool {
-        self.other_clusters.values().filter(|&&of| of == cluster_id).count() * 2 > self.voters.len()
+        let in_cluster = self.other_clusters.values().filter(|&&of| of == cluster_id);
+        Quorum::of(self.voters.len()).is_met_by(in_cluster.count())
     }
 }
 

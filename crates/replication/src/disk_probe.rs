@@ -4,6 +4,8 @@
 //! long they take. So a voter that misses its leader, and a leader that misses its quorum, first time their disks. They keep their roles
 //! until the silence has lasted as long as an election on such disks would.
 
+use ostler_types::quorum::Quorum;
+
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message, MessageType};
@@ -108,7 +110,6 @@ impl Replicator {
             .iter()
             .map(|node| if node == leader.0 { Some(self.ticks()) } else { heard(node) })
             .collect();
-        contacts.sort_unstable();
-        contacts[(contacts.len() - 1) / 2]
+        Quorum::reached(&mut contacts).expect("a cluster has a voter")
     }
 }

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ostler_types::quorum::Quorum;
 use ostler_types::{LogIndex, NodeId};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Progress, ProgressState};
@@ -213,8 +214,7 @@ impl Replicator {
             }
             received.push(peer.received);
         }
-        received.sort_unstable();
-        self.is_leader().then(|| received[(received.len() - 1) / 2])
+        Quorum::reached(&mut received).filter(|_| self.is_leader())
     }
 
     /// Sends an append without entries that follows those sent so far. Returns whether it did.

@@ -21,6 +21,7 @@ pub mod java;
 pub mod member;
 mod password;
 mod path;
+pub mod quorum;
 mod stat;
 pub mod text;
 pub mod threshold;

@@ -1,5 +1,7 @@
 //! Reads the membership from the servers' HTTP API and plans the next change towards the desired pods.
 
+use ostler_types::quorum::Quorum;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -98,7 +100,7 @@ impl Ensemble {
         };
         let leaving: Vec<i64> = lines.iter().filter(is_gone).map(|(&server, _)| server).collect();
         // While pods still have to join, defer removals until the remaining members form a majority.
-        let is_early = !joining.is_empty() && (lines.len() - leaving.len()) * 2 <= lines.len();
+        let is_early = !joining.is_empty() && !Quorum::of(lines.len()).is_met_without(leaving.len());
         let removal = (!leaving.is_empty() && !is_early).then_some(Step::Remove(leaving));
         Ok(Difference { joining, removal })
     }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_types::quorum::Quorum;
 use ostler_types::{LogIndex, NodeId};
 
 use super::{Core, CoreEffect, CoreNotice};
@@ -51,8 +52,8 @@ impl Agreement {
 
 /// The digest that more than half of the voters have.
 fn majority_digest(digests: &BTreeMap<NodeId, u64>, voters: &[NodeId]) -> Option<u64> {
-    let of_voters = || voters.iter().filter_map(|voter| digests.get(voter).copied());
-    of_voters().find(|&digest| of_voters().filter(|&other| other == digest).count() > voters.len() / 2)
+    let mut of_voters = voters.iter().filter_map(|voter| digests.get(voter).copied());
+    of_voters.find(|&digest| Quorum::holds(voters, |voter| digests.get(voter) == Some(&digest)))
 }
 
 impl Core {

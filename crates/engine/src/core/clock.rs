@@ -13,6 +13,7 @@ mod alarm;
 use std::collections::BTreeMap;
 
 use ostler_tree::{Moment, State};
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 use smallvec::SmallVec;
@@ -119,7 +120,7 @@ impl LogClock {
         can_report: impl Fn(NodeId) -> bool,
     ) -> (Moment, i64) {
         let witnessed_ms = self.witnessed(now);
-        let majority = voters.len() / 2 + 1;
+        let majority = Quorum::of(voters.len()).size();
         let fresh = voters.iter().filter_map(|node| self.others.get(node));
         let fresh = fresh.filter(|&&(_, at)| now.since(at) <= REPORT_TTL_MS);
         let mut clocks: SmallVec<[i64; 8]> =
@@ -136,7 +137,7 @@ impl LogClock {
             let (least, most) = (clocks.len() - majority, majority - 1);
             let between = &clocks[least.min(most)..=least.max(most)];
             between.iter().copied().min_by_key(|clock| clock.abs_diff(log_ms)).unwrap_or(wall_ms)
-        } else if voters.iter().filter(|&&node| can_report(node)).count() >= majority {
+        } else if Quorum::holds(voters, |&node| can_report(node)) {
             log_ms
         } else {
             wall_ms
@@ -161,7 +162,7 @@ impl LogClock {
                 may_agree += usize::from(!self.alarm.differs(*node, behind_ms, MAX_SKEW_MS));
             }
         }
-        let majority = voters.len() / 2 + 1;
+        let majority = Quorum::of(voters.len()).size();
         known >= majority && may_agree < majority
     }
 

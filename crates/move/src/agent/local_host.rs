@@ -15,6 +15,7 @@ use ostler_platform::random::random_id;
 use ostler_server::Reserved;
 use ostler_storage::{FileLock, SUBDIRECTORY};
 use ostler_tree::State;
+use ostler_types::quorum::Quorum;
 
 use super::initial_state::InitialState;
 use super::links::{Links, Question};
@@ -112,7 +113,7 @@ impl Host for LocalHost {
         voters.retain(|_, spec| spec.votes());
         let present = voters.keys().filter(|id| hosts.contains(id)).count();
         // A standalone server may have no line.
-        if voters.is_empty() { !hosts.is_empty() } else { 2 * present > voters.len() }
+        if voters.is_empty() { !hosts.is_empty() } else { Quorum::of(voters.len()).is_met_by(present) }
     }
 
     fn check_ready(&mut self, record: &Record) -> Result<()> {

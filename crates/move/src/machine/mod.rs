@@ -18,6 +18,7 @@ mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use serde::{Deserialize, Serialize};
 
@@ -456,7 +457,7 @@ impl Machine {
     }
 
     fn majority(&self) -> usize {
-        self.size() / 2 + 1
+        Quorum::of(self.size()).size()
     }
 }
 

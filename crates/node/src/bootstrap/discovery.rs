@@ -8,6 +8,7 @@ use ostler_engine::identity::is_stranger;
 use ostler_storage::Identity;
 use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Zxid};
 
@@ -205,7 +206,7 @@ impl Discovery {
             peer => peer.is_some_and(|peer| peer.text.split(',').any(|item| item == EXPECTS_DATA_ITEM)),
         };
         let expecting: BTreeSet<ServerId> = self.voters().map(|(server, _)| server).filter(expects).collect();
-        (!expecting.is_empty() && (expecting.len() + self.missing().len()) * 2 >= self.voters().count())
+        (!expecting.is_empty() && !self.quorum().is_met_without(expecting.len() + self.missing().len()))
             .then_some(expecting)
     }
 
@@ -258,8 +259,7 @@ impl Discovery {
             |server: &ServerId| self.is_responsive(*server) && self.nominates_this_server(*server);
         let holders = self.zookeeper_positions().into_keys().filter(nominates_this_server).count();
         let is_all = || self.voters().all(|(server, _)| nominates_this_server(&server));
-        holders * 2 > self.voters().count()
-            || self.is_declared_new() && self.unreadable().is_empty() && is_all()
+        self.quorum().is_met_by(holders) || self.is_declared_new() && self.unreadable().is_empty() && is_all()
     }
 
     /// Whether a responsive voter still nominates itself for the bootstrap although it has discovered this server. Its
@@ -309,7 +309,7 @@ impl Discovery {
         let followers = self
             .voters()
             .filter(|&(server, _)| self.is_responsive(server) && self.nominates_this_server(server));
-        followers.count() * 2 > self.voters().count()
+        self.quorum().is_met_by(followers.count())
     }
 
     /// Whether a discovered voter nominates another server, whose bootstrap may be in progress.
@@ -416,7 +416,7 @@ impl Discovery {
                 server_list(unreadable)
             );
         }
-        if !zookeeper_positions.is_empty() && (zookeeper_positions.len() * 2 <= self.voters().count()) {
+        if !zookeeper_positions.is_empty() && !self.quorum().is_met_by(zookeeper_positions.len()) {
             return self.reason_for_more_data(&missing, zookeeper_positions.into_keys().collect());
         }
         if let Some(servers) = self.expecting_data().filter(|_| zookeeper_positions.is_empty()) {
@@ -468,6 +468,10 @@ impl Discovery {
              all and create the file {NEW_ENSEMBLE_FILE} in dataDir on one of them",
             server_list(holders)
         )
+    }
+
+    fn quorum(&self) -> Quorum {
+        Quorum::of(self.voters().count())
     }
 
     fn reason_to_join(&self) -> String {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use ostler_types::member::ServerSpec;
+use ostler_types::quorum::Quorum;
 use ostler_types::{ServerId, SessionId, Slot};
 
 use super::{Member, Membership, PendingChange};
@@ -89,7 +90,7 @@ impl Membership {
                 let is_confirmed = target.get(&own) == members.get(&own) || others.count() > 1;
                 is_same_list((own, file), target, |line| line.has_wildcard() || is_confirmed)
             };
-            edited.iter().filter(agrees).count() > self.voters.len() / 2
+            Quorum::of(self.voters.len()).is_met_by(edited.iter().filter(agrees).count())
         };
         let is_reachable = |target: &ServerLines| {
             target.iter().all(|(id, line)| !line.has_wildcard() || members.get(id) == Some(line))

@@ -14,6 +14,7 @@ mod steps;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::member::{ServerSpec, config_text};
+use ostler_types::quorum::Quorum;
 use ostler_types::{LogIndex, NodeId, ServerId, Slot, WriteId, Zxid};
 
 pub(crate) use apply::voters;
@@ -165,8 +166,8 @@ impl Membership {
     /// reconfig with [`NewConfigNoQuorum`](ostler_types::ErrorCode::NewConfigNoQuorum).
     pub fn has_target_quorum(&self, is_connected: impl Fn(Slot) -> bool) -> bool {
         let wanted = self.wanted();
-        let voters = || wanted.iter().filter(|(_, member)| member.spec.votes());
-        voters().filter(|&(&server, _)| is_connected(server)).count() > voters().count() / 2
+        let voters = wanted.iter().filter(|(_, member)| member.spec.votes());
+        Quorum::holds(voters, |(&server, _)| is_connected(server))
     }
 
     /// Returns how many more nodes must vote before they are as many as a majority of the voting members, or of the target of the
@@ -174,7 +175,7 @@ impl Membership {
     /// count only once they are in effect, because its file may have changed again.
     pub fn voters_short_of_majority(&self) -> usize {
         let short = |members: &BTreeMap<Slot, Member>| {
-            let majority = members.values().filter(|member| member.spec.votes()).count() / 2 + 1;
+            let majority = Quorum::of(members.values().filter(|member| member.spec.votes()).count()).size();
             majority.saturating_sub(self.voters.len())
         };
         if self.voters.len() == 1 && self.pending_lines().is_some() {
@@ -185,9 +186,8 @@ impl Membership {
 
     /// Whether the present voters include a majority of the voters in `wanted`.
     fn is_quorum(&self, wanted: &BTreeMap<Slot, Member>) -> bool {
-        let voters = || wanted.values().filter(|member| member.spec.votes());
-        let present = voters().filter(|member| member.node.is_some_and(|node| self.voters.contains(&node)));
-        present.count() > voters().count() / 2
+        let voters = wanted.values().filter(|member| member.spec.votes());
+        Quorum::holds(voters, |member| member.node.is_some_and(|node| self.voters.contains(&node)))
     }
 
     /// The members after the pending change; without one, the present members.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 
 use super::{Health, Server, Servers};
@@ -33,8 +34,9 @@ impl Servers {
         // A host that was reinstalled as a standalone server must not take the clients of a ZooKeeper ensemble.
         let plain =
             seeds.iter().filter(|seed| seed.health == Health::Unsupported && seed.status.is_none()).count();
-        let is_eligible =
-            |seed: &&&Server| seed.status.is_some() && (seed.voters() > 1 || 2 * plain <= seeds.len());
+        let is_eligible = |seed: &&&Server| {
+            seed.status.is_some() && (seed.voters() > 1 || !Quorum::of(seeds.len()).is_met_by(plain))
+        };
         let answered = seeds.iter().rev().filter(is_eligible);
         let elected = answered
             .max_by_key(|seed| (votes(seed.ensemble()), seed.voters()))
@@ -43,8 +45,8 @@ impl Servers {
             (self.ensemble, self.is_confirmed) = (elected, false);
             self.members.clear();
         }
-        self.is_confirmed |=
-            self.ensemble.is_some() && 2 * votes(self.ensemble) > seeds.len().max(self.seeds.len());
+        self.is_confirmed |= self.ensemble.is_some()
+            && Quorum::of(seeds.len().max(self.seeds.len())).is_met_by(votes(self.ensemble));
     }
 
     /// Whether a change of the ensemble could give two clients the same lock.

@@ -43,7 +43,7 @@ use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term, Zxid};
 
 use crate::batch::{Batch, BatchBuilder, Proposals};
 use crate::cleaner::CleanerSettings;
-use crate::command::{CommandError, parse_membership_context};
+use crate::command::CommandError;
 use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::group_commit::GroupCommit;
 use crate::leader::Leader;
@@ -63,7 +63,6 @@ use install::Install;
 use memory::Shortage;
 use session_reports::SessionReports;
 
-pub(crate) use leadership::to_tree;
 pub use ostler_replication::HardState;
 
 /// Maximum number of rounds that are neither durable nor committed. At the limit, further commands accumulate into one entry.
@@ -372,7 +371,6 @@ pub struct Core {
     /// Committed entries that are not applied yet.
     committed: VecDeque<LogEntry>,
     budget: ApplyBudget,
-    woken: Vec<FrontendId>,
     effects: Vec<CoreEffect>,
     status: CoreStatus,
 }
@@ -438,7 +436,6 @@ impl Core {
             applied: LogIndex(0),
             committed: VecDeque::new(),
             budget: ApplyBudget::unlimited(),
-            woken: Vec::new(),
             effects: Vec::new(),
             status: CoreStatus::default(),
         };
@@ -729,7 +726,7 @@ impl Core {
             if self.replicator.is_disk_behind() {
                 self.rounds.overtake(self.replicator.committed(), now);
             }
-            if std::mem::take(&mut self.has_leader_work) && !self.replica.has_suspended_command() {
+            if std::mem::take(&mut self.has_leader_work) && !self.replica.cursor().is_within_command() {
                 self.run_leader_tasks(now, wall_ms);
             }
             self.forward_commands(now);
@@ -742,19 +739,20 @@ impl Core {
             self.apply(now, between_steps)?;
         }
         self.observe_stages(now);
-        if !self.replica.has_suspended_command() {
+        if !self.replica.cursor().is_within_command() {
             let zxid = || self.replica.state().read().last_zxid();
             self.applied_zxids.record(self.applied, zxid, self.replicator.durable());
         }
-        self.replica.publish_now(&mut self.woken);
+        self.replica.publish_now();
         self.replica.free_old_versions(now);
         self.share_findings(now);
         self.share_watched_paths(now);
         // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
         // commits.
-        while let Some(frontend) = self.woken.pop() {
+        for &frontend in self.replica.to_wake().iter().rev() {
             self.effects.insert(0, CoreEffect::Wake(frontend));
         }
+        self.replica.mark_woken();
         for end in self.replica.take_ended() {
             self.effects.push(CoreEffect::Notice(CoreNotice::SessionEnded(end)));
         }
@@ -770,7 +768,7 @@ impl Core {
     /// Whether a command is partially applied, and no snapshot installation has abandoned it. Some readers wait for its end, so the
     /// core must not stop before it.
     pub fn will_resume_command(&self) -> bool {
-        self.replica.has_suspended_command() && self.has_backlog()
+        self.replica.cursor().is_within_command() && self.has_backlog()
     }
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
@@ -875,7 +873,7 @@ impl Core {
     /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
     fn detect_stall(&mut self, now: MonoTime) {
         match &mut self.leader {
-            Some(leader) if self.replica.has_suspended_command() => leader.expiry.observe_suspended(now),
+            Some(leader) if self.replica.cursor().is_within_command() => leader.expiry.observe_suspended(now),
             Some(leader) => leader.expiry.observe(now),
             None => {}
         }
@@ -1054,14 +1052,7 @@ impl Core {
                 EntryKind::Normal => {
                     let is_complete = self
                         .replica
-                        .apply(
-                            at,
-                            &entry.data,
-                            (&mut self.budget, between_steps),
-                            self.leader.as_mut(),
-                            now,
-                            &mut self.woken,
-                        )
+                        .apply(&entry, &mut self.budget, between_steps, self.leader.as_mut(), now)
                         .map_err(|error| CoreError::Entry { index: entry.index, error })?;
                     if !is_complete {
                         self.committed.push_front(entry);
@@ -1097,9 +1088,7 @@ impl Core {
     fn apply_membership(&mut self, entry: &LogEntry) -> Result<(), CoreError> {
         let wrong = |error| CoreError::Membership { index: entry.index, error };
         let change = self.replicator.apply_membership(entry).map_err(wrong)?;
-        let server = parse_membership_context(&change.context);
-        let change = leadership::to_tree(&change);
-        self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
+        self.replica.apply_membership(entry, &change);
         self.note_membership();
         self.service.report_soon();
         self.compare_software();

@@ -13,8 +13,8 @@ use ostler_types::time::MonoTime;
 
 use crate::SharedState;
 use crate::batch::{Batch, split_entry};
-use crate::command::{AuthCache, DecodedCommand, parse_membership_context};
-use crate::core::{CoreError, to_tree};
+use crate::command::{AuthCache, DecodedCommand};
+use crate::core::CoreError;
 use crate::replica::{ApplyBudget, Replayed, Replica, ReplicaSettings};
 
 pub use selection::{Selection, replay_selected};
@@ -44,13 +44,13 @@ impl Replayer {
     /// The entry cannot be read. Some of it may be applied.
     pub fn apply(&mut self, entry: &LogEntry) -> Result<(), CoreError> {
         const NEVER: MonoTime = MonoTime::ZERO;
-        let (at, index, woken) = ((entry.term, entry.index), entry.index, &mut Vec::new());
+        let index = entry.index;
         match entry.kind {
             EntryKind::Normal => {
                 let mut budget = ApplyBudget::unlimited();
                 while !self
                     .replica
-                    .apply(at, &entry.data, (&mut budget, None), None, NEVER, woken)
+                    .apply(entry, &mut budget, None, None, NEVER)
                     .map_err(|error| CoreError::Entry { index, error })?
                 {
                     budget.slices = usize::MAX;
@@ -59,8 +59,7 @@ impl Replayer {
             EntryKind::Membership => {
                 let change = MembershipEntry::decode(&entry.data)
                     .map_err(|error| CoreError::Membership { index, error })?;
-                let server = parse_membership_context(&change.context);
-                self.replica.apply_membership(at, to_tree(&change), server, woken);
+                self.replica.apply_membership(entry, &change);
                 self.removed.extend((change.step == Step::Remove).then_some(change.node));
             }
         }

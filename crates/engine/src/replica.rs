@@ -1,15 +1,16 @@
 //! Keeps local clients' commands until they are applied, and applies the log.
 //!
-//! The replica works the same on leader and followers; [`Core`](crate::Core) tracks the leader. Commands stay in
+//! The replica works the same on leader and followers; the core tracks the leader. Commands stay in
 //! [`Pending`] until apply has processed them, even across leader changes.
 
 mod audited;
+mod cursor;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
+mod outbox;
 pub(crate) mod restore_subtree;
 mod resumes;
 mod snapshot_interval;
-mod suspended;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,29 +20,35 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use ostler_fairness::{Run, SessionWork};
 use ostler_recorder::{Ended, Recorder};
+use ostler_replication::{LogEntry, MembershipEntry, Step};
 use ostler_tree::incremental_apply::{StateLock as _, Suspension};
 use ostler_tree::{
-    Author, Change, Command, EndCause, EndCondition, Moment, Outcome, PackedChanges, QuotaExceeded,
-    SecretChange, Session, SessionEnded, State, Verdict, Void, incremental_apply,
+    Author, Change, Command, EndCause, EndCondition, MembershipChange, Moment, Outcome, PackedChanges,
+    QuotaExceeded, SecretChange, Session, SessionEnded, State, Verdict, Void, incremental_apply,
 };
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, Generation, LogIndex, NodeId, ServerId, SessionId, Slot, Term, WriteId, Zxid};
+use ostler_types::{AuthId, Generation, LogIndex, NodeId, ServerId, SessionId, Slot, WriteId, Zxid};
 
 use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
-use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Key, LoggedRequest, ProgramAnnouncement};
-use crate::inbox::{Inbox, Publication, Published};
+use crate::command::{
+    AuthCache, CommandBuffer, DecodedCommand, Key, LoggedRequest, ProgramAnnouncement,
+    parse_membership_context,
+};
+use crate::inbox::{Inbox, Published};
 use crate::leader::Leader;
 use crate::pending::{Pending, Waiter};
 use crate::reply;
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
 use audited::Audited;
+pub(crate) use cursor::{ApplyBudget, SlowCommands};
+use cursor::{ApplyCursor, SuspendedCommand};
+use outbox::Outbox;
 pub(crate) use snapshot_interval::LogAmount;
 use snapshot_interval::SnapshotInterval;
-use suspended::SuspendedCommand;
 
 /// Commands that are applied under one hold of the state's write lock; each operation of a multi and each ephemeral of
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
@@ -168,42 +175,6 @@ enum Lane {
     Open { boot: u32, last_number: u64 },
 }
 
-/// Work budget for applying entries. Apply stops after the command that exhausts it, even in the middle of an entry.
-#[derive(Debug)]
-pub(crate) struct ApplyBudget {
-    /// Remaining slices of work.
-    pub(crate) slices: usize,
-    /// Number of commands already applied from a partly applied entry.
-    pub(crate) done: u32,
-    pub(crate) slow: SlowCommands,
-}
-
-/// The slow commands that may be applied. A command cannot be interrupted, so a slow one must not run on a thread that has other
-/// work, or before the results of earlier short commands have been sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SlowCommands {
-    All,
-    /// At most this many, which no other command precedes.
-    Leading(u8),
-    None,
-}
-
-impl ApplyBudget {
-    /// An unlimited budget.
-    pub(crate) fn unlimited() -> ApplyBudget {
-        ApplyBudget { slices: usize::MAX, done: 0, slow: SlowCommands::All }
-    }
-
-    /// Returns whether the next command must wait for another call, and then ends the budget.
-    fn stops_before(&mut self, is_slow: bool) -> bool {
-        let stops = is_slow && self.slow == SlowCommands::None;
-        if stops {
-            self.slices = 0;
-        }
-        stops
-    }
-}
-
 /// Origin of a command that is being applied.
 struct Origin<'a> {
     /// The command's key in the pending queue, if its kind has one.
@@ -230,7 +201,7 @@ pub struct Replayed {
 pub struct Replica {
     settings: ReplicaSettings,
     state: SharedState,
-    inboxes: Arc<[Arc<Inbox>]>,
+    outbox: Outbox,
     auth_cache: AuthCache,
     /// This server's slot; [`Slot::NONE`] while it has none.
     slot: Slot,
@@ -252,7 +223,6 @@ pub struct Replica {
     /// Handshakes that wait for the lane to open.
     early: VecDeque<(FrontendId, Handshake)>,
     changes: Vec<Change>,
-    published: Vec<Vec<Published>>,
     ended: Vec<SessionEnd>,
     /// Number of snapshot installations, including one in progress.
     installs: u64,
@@ -260,7 +230,7 @@ pub struct Replica {
     /// The reconfig of a client of this server that is pending, if writes are audited.
     audited_reconfig: Option<(WriteId, Arc<[AuthId]>)>,
     checkpoints: VecDeque<(LogIndex, u64)>,
-    suspended: Option<Box<SuspendedCommand>>,
+    cursor: ApplyCursor,
     snapshot_interval: SnapshotInterval,
     /// The `stash_bytes` from which writes wait.
     stash_budget: u64,
@@ -294,12 +264,11 @@ pub(crate) fn end_of_replaced(session: SessionId, generation: Generation, state:
 impl Replica {
     /// Creates a replica from a recovered state, with one inbox per frontend.
     pub fn new(settings: ReplicaSettings, state: SharedState, inboxes: Vec<Arc<Inbox>>) -> Self {
-        let published = inboxes.iter().map(|_| Vec::new()).collect();
         let held_bytes = vec![0; inboxes.len()];
         let mut replica = Replica {
             settings,
             state,
-            inboxes: inboxes.into(),
+            outbox: Outbox::new(inboxes),
             auth_cache: AuthCache::default(),
             slot: Slot::NONE,
             lane: Lane::Closed,
@@ -314,13 +283,12 @@ impl Replica {
             age_unacknowledged_at: MonoTime::ZERO,
             early: VecDeque::new(),
             changes: Vec::new(),
-            published,
             ended: Vec::new(),
             installs: 0,
             over_quota: Vec::new(),
             audited_reconfig: None,
             checkpoints: VecDeque::new(),
-            suspended: None,
+            cursor: ApplyCursor::default(),
             snapshot_interval: SnapshotInterval::default(),
             stash_budget: u64::MAX,
             is_snapshot_running: false,
@@ -405,7 +373,7 @@ impl Replica {
         self.pin_before.extend(commands.pin_before.drain(..));
         for disconnect in commands.disconnects.drain(..) {
             if let Some(&(_, holder)) = self.attached.get(&disconnect.session) {
-                self.published[holder.0 as usize].push(Published::Disconnect(disconnect));
+                self.outbox.push(holder, Published::Disconnect(disconnect));
             }
         }
         let bytes = commands.take_bytes();
@@ -487,7 +455,7 @@ impl Replica {
 
     /// Whether any frontend has not taken the results that were waiting for it at the previous call.
     pub(crate) fn has_unread_results(&self) -> bool {
-        self.inboxes.iter().filter(|inbox| inbox.is_unread()).count() > 0
+        self.outbox.inboxes().iter().filter(|inbox| inbox.is_unread()).count() > 0
     }
 
     pub(crate) fn has_new_commands(&self) -> bool {
@@ -510,10 +478,10 @@ impl Replica {
     }
 
     /// Publishes the results that no log entry caused: refused handshakes and passed barriers.
-    pub(crate) fn publish_now(&mut self, woken: &mut Vec<FrontendId>) {
-        if self.published.iter().any(|items| !items.is_empty()) {
+    pub(crate) fn publish_now(&mut self) {
+        if self.outbox.queued() > 0 {
             let shared = self.state.clone();
-            self.publish(&shared.write(), woken);
+            self.publish(&shared.write());
         }
     }
 
@@ -521,26 +489,38 @@ impl Replica {
     pub(crate) fn publish_waits(&mut self, waits: &[(SessionId, Millis)]) {
         for &(session, waited) in waits {
             if let Some(&(_, frontend)) = self.attached.get(&session) {
-                self.published[frontend.0 as usize].push(Published::Waited(session, waited));
+                self.outbox.push(frontend, Published::Waited(session, waited));
             }
         }
     }
 
     /// Notifies a frontend that its barrier has passed.
     pub(crate) fn pass_barrier(&mut self, frontend: FrontendId, ticket: u64) {
-        self.published[frontend.0 as usize].push(Published::BarrierPassed(ticket));
+        self.outbox.push(frontend, Published::BarrierPassed(ticket));
     }
 
-    /// Applies a committed entry of commands and publishes the results. Adds the frontends that must be woken to
-    /// `woken`. Returns whether the entry is fully applied. If not, the next call must pass the same entry.
+    /// Returns the frontends that have new results and must be woken.
+    pub(crate) fn to_wake(&self) -> &[FrontendId] {
+        self.outbox.to_wake()
+    }
+
+    pub(crate) fn mark_woken(&mut self) {
+        self.outbox.mark_woken();
+    }
+
+    pub(crate) fn cursor(&self) -> &ApplyCursor {
+        &self.cursor
+    }
+
+    /// Applies a committed entry of commands and publishes the results. Returns whether the entry is fully applied. If not, the
+    /// next call must pass the same entry.
     pub(crate) fn apply(
         &mut self,
-        (term, index): (Term, LogIndex),
-        data: &[u8],
-        (budget, between_steps): (&mut ApplyBudget, BetweenSteps<'_>),
+        &LogEntry { term, index, ref data, .. }: &LogEntry,
+        budget: &mut ApplyBudget,
+        between_steps: BetweenSteps<'_>,
         mut leader: Option<&mut Leader>,
         now: MonoTime,
-        woken: &mut Vec<FrontendId>,
     ) -> Result<bool, CommandError> {
         let shared = self.state.clone();
         if data.is_empty() {
@@ -548,18 +528,18 @@ impl Replica {
             let mut state = shared.write();
             let time = state.time_ms();
             state.begin_entry(term, index, time);
-            self.end_entry(&state, index, woken);
+            self.end_entry(&state, index);
             return Ok(true);
         }
         let mut batch = Batch::parse(data)?;
-        batch.skip(budget.done)?;
-        let inboxes = self.inboxes.clone();
-        let mut begun = budget.done > 0 || self.has_suspended_command();
+        batch.skip(self.cursor.commands_applied())?;
+        let inboxes = self.outbox.inboxes().clone();
+        let mut begun = self.cursor.is_within_entry();
         let mut next = None;
         loop {
             if next.is_none() {
                 if budget.stops_before(
-                    self.has_suspended_command() || batch.next_len() > scaled(SLOW_COMMAND_BYTES),
+                    self.cursor.is_within_command() || batch.next_len() > scaled(SLOW_COMMAND_BYTES),
                 ) {
                     return Ok(false);
                 }
@@ -600,28 +580,28 @@ impl Replica {
                 left = left.saturating_sub(work);
                 // While its pin is unpublished, a long command would have to save every znode that it changes.
                 if self.pin_for_earlier_reads(command, &guard.state) && work > scaled(SLICE) {
-                    self.publish(&guard.state, woken);
+                    self.publish(&guard.state);
                 }
-                if !self.apply_one(&mut guard, (command, work), leader.as_deref_mut(), now)? {
-                    self.publish(&guard.state, woken);
+                if !self.apply_one(&mut guard, command, work, leader.as_deref_mut(), now)? {
+                    self.publish(&guard.state);
                     budget.slices = 0;
                     return Ok(false);
                 }
-                budget.done += 1;
+                self.cursor.end_command();
                 next = if batch.is_next_long() { None } else { batch.next(&mut self.auth_cache)? };
             }
             budget.slices = budget.slices.saturating_sub(1 + guard.pauses);
             if next.is_none() && !batch.is_next_long() {
-                self.end_entry(&guard.state, index, woken);
+                self.end_entry(&guard.state, index);
                 break;
             }
-            self.publish(&guard.state, woken);
+            self.publish(&guard.state);
             drop(guard);
             if budget.slices == 0 {
                 return Ok(false);
             }
         }
-        budget.done = 0;
+        self.cursor.end_entry();
         self.number_handshakes(now);
         Ok(true)
     }
@@ -629,21 +609,25 @@ impl Replica {
     /// Applies a membership entry.
     pub(crate) fn apply_membership(
         &mut self,
-        (term, index): (Term, LogIndex),
-        change: ostler_tree::MembershipChange,
-        server: Option<Slot>,
-        woken: &mut Vec<FrontendId>,
+        &LogEntry { term, index, .. }: &LogEntry,
+        decoded: &MembershipEntry,
     ) {
+        let node = decoded.node;
+        let change = match decoded.step {
+            Step::AddVoter => MembershipChange::AddVoter { node },
+            Step::AddLearner => MembershipChange::AddLearner { node },
+            Step::Remove => MembershipChange::Remove { node },
+        };
         let shared = self.state.clone();
         let mut state = shared.write();
         let time = state.time_ms();
         state.begin_entry(term, index, time);
-        state.apply_membership(change, server);
+        state.apply_membership(change, parse_membership_context(&decoded.context));
         self.find_slot(&state);
-        self.end_entry(&state, index, woken);
+        self.end_entry(&state, index);
     }
 
-    fn end_entry(&mut self, state: &State, index: LogIndex, woken: &mut Vec<FrontendId>) {
+    fn end_entry(&mut self, state: &State, index: LogIndex) {
         self.stash_bytes = state.stash_bytes();
         self.snapshot_interval.snapshot_bytes = state.snapshot_size();
         if index.0.is_multiple_of(CHECKPOINT_ENTRIES) {
@@ -652,7 +636,7 @@ impl Replica {
             }
             self.checkpoints.push_back((index, state.agreement_digest()));
         }
-        self.publish(state, woken);
+        self.publish(state);
     }
 
     /// The agreement digest after an entry, if servers compare it there and the entry is recent.
@@ -669,12 +653,12 @@ impl Replica {
     /// Pins the state for the frontend if the command is a write that reads precede. Returns whether it did.
     fn pin_for_earlier_reads(&mut self, command: &DecodedCommand<'_>, state: &State) -> bool {
         if !self.pin_before.is_empty()
-            && !self.has_suspended_command()
+            && !self.cursor.is_within_command()
             && let Some(Key::Write(id)) = Key::of(command)
             && self.pin_before.contains(&id)
             && let Some(frontend) = self.frontend_of(id)
         {
-            self.published[frontend.0 as usize].push(Published::BeforeWrite { id, pin: state.pin() });
+            self.outbox.push(frontend, Published::BeforeWrite { id, pin: state.pin() });
             return true;
         }
         false
@@ -706,12 +690,13 @@ impl Replica {
     fn apply_one(
         &mut self,
         guard: &mut ApplyGuard<'_>,
-        (command, work): (&DecodedCommand<'_>, usize),
+        command: &DecodedCommand<'_>,
+        work: usize,
         leader: Option<&mut Leader>,
         now: MonoTime,
     ) -> Result<bool, CommandError> {
         let (zxid_before, is_long) = (guard.state.last_zxid(), work > scaled(SLICE));
-        let (mut audited, mut suspension) = match self.suspended.take() {
+        let (mut audited, mut suspension) = match self.cursor.take_suspended() {
             None => (self.begin_audit(guard, command), Suspension::default()),
             Some(suspended) => {
                 guard.resume(suspended.is_audited);
@@ -719,22 +704,22 @@ impl Replica {
                 (suspended.audited, suspended.suspension)
             }
         };
-        let Some(outcome) = self.change_state(guard, (command, is_long), &mut suspension)? else {
+        let Some(outcome) = self.change_state(guard, command, is_long, &mut suspension)? else {
             if let Some(packed) = guard.take_packed() {
-                self.publish_to_watching(|| Published::Changing(packed.clone()));
+                self.outbox.push_to_watching(|| Published::Changing(packed.clone()));
                 if let Audited::SessionEnd(_, parts) = &mut audited {
                     parts.push(packed);
                 }
             }
             let (changes, is_audited) = (std::mem::take(&mut self.changes), guard.is_audited);
-            self.suspended = Some(Box::new(SuspendedCommand { suspension, audited, is_audited, changes }));
+            self.cursor.suspend(SuspendedCommand { suspension, audited, is_audited, changes });
             return Ok(false);
         };
         guard.pack(&mut self.changes);
         let packed = guard.take_packed();
         self.audit(audited, &outcome, packed.as_ref());
         if guard.take_has_paused() {
-            self.published.iter_mut().for_each(|items| items.push(Published::CommandCompleted));
+            self.outbox.push_to_all(|| Published::CommandCompleted);
         }
         let state = &*guard.state;
         // A resumed command has only the rest of its work.
@@ -770,7 +755,8 @@ impl Replica {
     fn change_state(
         &mut self,
         guard: &mut ApplyGuard<'_>,
-        (command, is_long): (&DecodedCommand<'_>, bool),
+        command: &DecodedCommand<'_>,
+        is_long: bool,
         suspension: &mut Suspension,
     ) -> Result<Option<Outcome>, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
@@ -835,8 +821,9 @@ impl Replica {
             .collect();
         for (session, generation) in former {
             match self.attached.get(&session) {
-                Some(&(_, frontend)) => self.published[frontend.0 as usize]
-                    .push(Published::ProgramStarted { session, generation }),
+                Some(&(_, frontend)) => {
+                    self.outbox.push(frontend, Published::ProgramStarted { session, generation })
+                }
                 // This server has restarted since, so the connection is closed.
                 None => self.push_pending(&end_of_replaced(session, generation, state)),
             }
@@ -910,7 +897,7 @@ impl Replica {
             None => self.attached.remove(&session),
         };
         if let Some((_, frontend)) = before {
-            self.published[frontend.0 as usize].push(Published::SessionMoved { session, generation });
+            self.outbox.push(frontend, Published::SessionMoved { session, generation });
         }
         let server = state.session(session).map_or(self.slot, |row| row.server);
         if let Some(leader) = leader {
@@ -959,7 +946,7 @@ impl Replica {
         if let Some((_, frontend)) = self.attached.remove(&session) {
             let closed_by = if let Some(Key::Write(id)) = key { Some(id) } else { None };
             let ended = Published::SessionEnded { session, cause, zxid, closed_by };
-            self.published[frontend.0 as usize].push(ended);
+            self.outbox.push(frontend, ended);
         }
         let stalled_ms = leader.and_then(|leader| {
             let stalled = leader.expiry.stalled_ms_of(session);
@@ -999,7 +986,7 @@ impl Replica {
             self.over_quota.append(over_quota);
         }
         if let Some(frontend) = self.frontend_of(id) {
-            self.published[frontend.0 as usize].push(Published::Replied { id, verdict });
+            self.outbox.push(frontend, Published::Replied { id, verdict });
         }
     }
 
@@ -1015,48 +1002,32 @@ impl Replica {
         Waiter { frontend, connection }: Waiter,
         what: impl FnOnce(ConnToken) -> Published,
     ) {
-        self.published[frontend.0 as usize].push(what(connection));
+        self.outbox.push(frontend, what(connection));
     }
 
     fn publish_changes(&mut self, packed: Option<&Arc<PackedChanges>>) {
         if let Some(packed) = packed {
-            self.publish_to_watching(|| Published::ChangedMany(packed.clone()));
+            self.outbox.push_to_watching(|| Published::ChangedMany(packed.clone()));
         }
         let mut changes = std::mem::take(&mut self.changes);
         for change in changes.drain(..).map(Arc::new) {
-            self.publish_to_watching(|| Published::Changed(change.clone()));
+            self.outbox.push_to_watching(|| Published::Changed(change.clone()));
         }
         self.changes = changes;
     }
 
-    #[inline]
-    fn publish_to_watching(&mut self, item: impl Fn() -> Published) {
-        for (inbox, items) in self.inboxes.iter().zip(&mut self.published) {
-            if inbox.is_watching() {
-                items.push(item());
-            }
-        }
-    }
-
-    /// Hands the results of a slice to the frontends. The borrowed state proves that the lock is held.
-    fn publish(&mut self, state: &State, woken: &mut Vec<FrontendId>) {
-        debug_assert!(
+    /// Hands the results of a slice to the frontends.
+    fn publish(&mut self, state: &State) {
+        assert!(
             self.changes.is_empty(),
             "invariant 7a: events are published with the state that caused them"
         );
-        for (frontend, (inbox, items)) in self.inboxes.iter().zip(&mut self.published).enumerate() {
-            if !items.is_empty() {
-                let items = std::mem::replace(items, Vec::with_capacity(items.len().min(SLICE)));
-                if inbox.push(Publication { zxid: state.last_zxid(), items }) {
-                    woken.push(FrontendId(frontend as u16));
-                }
-            }
-        }
+        self.outbox.publish(state);
     }
 
     /// Prepares for a snapshot to replace the state. Pending commands can no longer be answered, so all clients are
     /// disconnected first and must reconnect (invariant 6b).
-    pub(crate) fn begin_install(&mut self, woken: &mut Vec<FrontendId>) {
+    pub(crate) fn begin_install(&mut self) {
         self.installs += 1;
         self.pending.discard_all();
         self.pin_before.clear();
@@ -1064,27 +1035,25 @@ impl Replica {
         self.early.clear();
         self.attached.clear();
         self.lane = Lane::Closed;
-        for items in &mut self.published {
-            items.push(Published::SnapshotInstalled);
-        }
-        self.publish_now(woken);
+        self.cursor.abandon_entry();
+        self.outbox.push_to_all(|| Published::SnapshotInstalled);
+        self.publish_now();
     }
 
     /// Replaces the state by that of a snapshot. Returns the old one, which may take long to drop.
-    pub(crate) fn install(&mut self, state: State, woken: &mut Vec<FrontendId>) -> State {
+    pub(crate) fn install(&mut self, state: State) -> State {
         self.checkpoints.clear();
         self.auth_cache = AuthCache::default();
-        let was_suspended = self.suspended.take().is_some();
-        for items in &mut self.published {
-            items.push(Published::StateReplaced);
-            items.extend(was_suspended.then_some(Published::CommandCompleted));
+        self.outbox.push_to_all(|| Published::StateReplaced);
+        if self.cursor.take_suspended().is_some() {
+            self.outbox.push_to_all(|| Published::CommandCompleted);
         }
         let shared = self.state.clone();
         let mut current = shared.write();
         let old = std::mem::replace(&mut *current, state);
         current.set_history_limits(old.history_limits());
         self.find_slot(&current);
-        self.publish(&current, woken);
+        self.publish(&current);
         drop(current);
         self.snapshot_taken();
         old

@@ -130,10 +130,9 @@ impl Core {
 
     /// Starts to install a snapshot that Raft has accepted. The installation completes when round `number` is durable.
     pub(super) fn begin_install(&mut self, index: LogIndex, number: u64) {
-        self.replica.begin_install(&mut self.woken);
+        self.replica.begin_install();
         // The snapshot includes these entries.
         self.committed.clear();
-        self.budget.done = 0;
         self.contact.restart();
         match &mut self.install {
             Some(Install::Restored { index: restored, round, .. }) if *restored == index => {
@@ -152,7 +151,7 @@ impl Core {
             && let Some(Install::Restored { index, state, .. }) = self.install.take()
         {
             self.applied = index;
-            let old = self.replica.install(*state, &mut self.woken);
+            let old = self.replica.install(*state);
             self.clock.applied(&self.replica.state().read(), false, self.stalls.due());
             self.status.diverged = false;
             self.effects.push(CoreEffect::Discard(Box::new(old)));
@@ -199,7 +198,7 @@ impl Core {
     }
 
     fn is_within_entry(&self) -> bool {
-        self.budget.done > 0 || self.replica.has_suspended_command()
+        self.replica.cursor().commands_applied() > 0 || self.replica.cursor().is_within_command()
     }
 
     /// Begins a snapshot of the state at the last applied entry.

@@ -449,13 +449,3 @@ fn to_entry(change: MembershipChange, server: Option<Slot>) -> MembershipEntry {
         .map_or_else(Default::default, |server| bytes::Bytes::copy_from_slice(&membership_context(server)));
     MembershipEntry { step, node, context }
 }
-
-pub(crate) fn to_tree(entry: &MembershipEntry) -> MembershipChange {
-    use ostler_replication::Step;
-    let node = entry.node;
-    match entry.step {
-        Step::AddVoter => MembershipChange::AddVoter { node },
-        Step::AddLearner => MembershipChange::AddLearner { node },
-        Step::Remove => MembershipChange::Remove { node },
-    }
-}

@@ -57,8 +57,7 @@ impl Core {
             has_leader_work: _,
             applied: _,
             committed,
-            budget,
-            woken,
+            budget: _,
             effects,
             group_commit: _,
             commit_timer: _,
@@ -83,8 +82,8 @@ impl Core {
             ("snapshots on their way", usize::from(install.is_some())),
             ("snapshots to be written", usize::from(*snapshot_running) + usize::from(*is_snapshot_requested)),
             ("planned elections", usize::from(campaigns.is_some())),
-            ("entries to be applied", committed.len() + budget.done as usize),
-            ("frontends to be woken", woken.len()),
+            ("entries to be applied", committed.len() + replica.cursor().commands_applied() as usize),
+            ("frontends to be woken", replica.to_wake().len()),
             ("effects", effects.len()),
         ];
         own.into_iter().chain(replica.leak_check()).filter(|&(_, count)| count > 0).collect()

@@ -279,7 +279,7 @@ impl Core {
                 self.replica.register();
             }
         }
-        if self.replica.has_suspended_command() && self.is_serving() && !self.status.removed {
+        if self.replica.cursor().is_within_command() && self.is_serving() && !self.status.removed {
             self.extend_lease();
         }
     }
@@ -291,7 +291,8 @@ impl Core {
             && newest.at > self.lease.extended()
             && let Some(unapplied) = self.replicator.entries(self.applied, committed)
         {
-            let excluded = ends_and_attaches(&unapplied, self.budget.done).map(|(session, _)| session);
+            let excluded = ends_and_attaches(&unapplied, self.replica.cursor().commands_applied())
+                .map(|(session, _)| session);
             self.lease.extend(newest.at, excluded);
         }
     }

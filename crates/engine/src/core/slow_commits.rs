@@ -70,7 +70,10 @@ impl Core {
             && self.commit_timer.is_slow(now)
             && let Some(entries) = self.replicator.entries(self.applied, self.replicator.last_index())
         {
-            self.replica.follow_attaches(handshakes, ends_and_attaches(&entries, self.budget.done));
+            self.replica.follow_attaches(
+                handshakes,
+                ends_and_attaches(&entries, self.replica.cursor().commands_applied()),
+            );
         }
     }
 
@@ -83,7 +86,8 @@ impl Core {
                 self.replicator.entries(self.applied, index.min(self.replicator.last_index()))
             && entries.last().is_some_and(|last| last.term == term)
         {
-            self.replica.accept_resumes(ends_and_attaches(&entries, self.budget.done));
+            self.replica
+                .accept_resumes(ends_and_attaches(&entries, self.replica.cursor().commands_applied()));
         }
     }
 }

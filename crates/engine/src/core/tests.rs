@@ -771,7 +771,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     (0..2_000).for_each(|_| world.ask_session(1));
     world.settle();
     world.core(2).advance_bounded(now, now.get() as i64, 1).unwrap();
-    assert!(world.core(2).budget.done > 0, "a part of the entry is applied");
+    assert!(world.core(2).replica.cursor().commands_applied() > 0, "a part of the entry is applied");
     // It misses an entry, and gets a snapshot instead.
     world.dead.insert(2);
     world.ask_session(1);

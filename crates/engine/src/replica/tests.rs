@@ -13,7 +13,7 @@ use crate::audit::AuditEntry;
 use crate::batch::BatchBuilder;
 use crate::command::{EncodedAuth, NumberedWrite};
 use bytes::Bytes;
-use ostler_types::{Perms, Sequence, Slot, Xid};
+use ostler_types::{Perms, Sequence, Slot, Term, Xid};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
 const NOW: MonoTime = MonoTime(1_000);
@@ -34,6 +34,11 @@ struct World {
     index: u64,
     /// The stamp of the next entries.
     time_ms: i64,
+}
+
+fn log_entry(index: u64, data: &Bytes) -> LogEntry {
+    let kind = ostler_replication::EntryKind::Normal;
+    LogEntry { term: Term(1), index: LogIndex(index), kind, data: data.clone() }
 }
 
 impl World {
@@ -83,19 +88,12 @@ impl World {
     /// after each call but the last.
     fn apply_in_turns(&mut self, entry: &[u8], slices: usize) -> Vec<u32> {
         self.index += 1;
-        let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
-        loop {
-            let mut budget =
-                ApplyBudget { slices, done: done.last().copied().unwrap_or(0), ..ApplyBudget::unlimited() };
-            if self
-                .replica
-                .apply(at, entry, (&mut budget, None), self.leader.as_mut(), NOW, &mut Vec::new())
-                .unwrap()
-            {
-                return done;
-            }
-            done.push(budget.done);
+        let (entry, mut done) = (log_entry(self.index, &Bytes::copy_from_slice(entry)), Vec::new());
+        let budget = || ApplyBudget { slices, ..ApplyBudget::unlimited() };
+        while !self.replica.apply(&entry, &mut budget(), None, self.leader.as_mut(), NOW).unwrap() {
+            done.push(self.replica.cursor().commands_applied());
         }
+        done
     }
 
     /// The frontend hands in commands, and they are applied.
@@ -116,8 +114,8 @@ impl World {
             Published::StateReplaced => "replaced",
             other => panic!("{other:?}"),
         };
-        self.replica.publish_now(&mut Vec::new());
-        self.replica.inboxes[0]
+        self.replica.publish_now();
+        self.replica.outbox.inboxes()[0]
             .take()
             .iter()
             .map(|replied| replied.items.iter().map(name).collect())
@@ -337,12 +335,12 @@ fn nothing_of_before_a_snapshot_is_waited_for() {
     assert_eq!(world.replica.attached.len(), 1);
     world.ask_session();
     assert_eq!(world.replica.pending().1, 1);
-    world.replica.begin_install(&mut Vec::new());
+    world.replica.begin_install();
     assert!(world.replica.is_settled() && !world.replica.is_registered());
     assert!(world.replica.attached.is_empty(), "its connection is closed");
     // Requested after one snapshot, before this boot is registered again, and followed by another snapshot.
     world.ask_session();
-    world.replica.begin_install(&mut Vec::new());
+    world.replica.begin_install();
     world.replica.register();
     world.settle();
     assert!(world.replica.is_registered());
@@ -352,12 +350,12 @@ fn nothing_of_before_a_snapshot_is_waited_for() {
 #[test]
 fn frontends_are_notified_before_and_after_a_snapshot_replaces_the_state() {
     let mut world = World::new();
-    let mut woken = Vec::new();
-    world.replica.begin_install(&mut woken);
-    assert_eq!(std::mem::take(&mut woken), [FrontendId(0)]);
+    world.replica.begin_install();
+    assert_eq!(world.replica.to_wake(), [FrontendId(0)]);
+    world.replica.mark_woken();
     assert_eq!(world.replied(), [["disconnect"]]);
-    world.replica.install(State::with_index_seed(7), &mut woken);
-    assert_eq!(woken, [FrontendId(0)]);
+    world.replica.install(State::with_index_seed(7));
+    assert_eq!(world.replica.to_wake(), [FrontendId(0)]);
     assert_eq!(world.replied(), [["replaced"]]);
 }
 
@@ -367,7 +365,7 @@ fn the_log_before_an_installed_snapshot_counts_no_more() {
     world.index = CHECKPOINT_ENTRIES - 1;
     world.apply(&sessions_of(Slot(2), 100));
     assert!(world.replica.snapshot_due() && world.replica.checkpoints().next_back().is_some());
-    world.replica.install(State::with_index_seed(7), &mut Vec::new());
+    world.replica.install(State::with_index_seed(7));
     assert_eq!((world.replica.snapshot_due(), world.replica.checkpoints().next_back()), (false, None));
 }
 

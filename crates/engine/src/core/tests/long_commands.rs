@@ -59,7 +59,7 @@ fn a_long_command_ends_only_the_leases_of_the_sessions_that_it_or_a_later_one_en
     kill(&mut world, killed);
     for _ in 0..8 {
         proceed(&mut world);
-        assert!(world.cores.iter().all(|core| core.replica.has_suspended_command()));
+        assert!(world.cores.iter().all(|core| core.replica.cursor().is_within_command()));
         assert_eq!(states(&world, other), [LeaseState::Valid; 3]);
     }
     assert_eq!([owner, killed].map(|session| states(&world, session)), [[LeaseState::Ended; 3]; 2]);

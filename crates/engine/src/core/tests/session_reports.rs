@@ -471,7 +471,7 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
 fn a_leader_that_is_left_alone_before_its_first_contact_opens_its_lane() {
     let mut world = World::led_by_first(1);
     // As on a leader that was elected while it had a learner.
-    world.core(1).replica.begin_install(&mut Vec::new());
+    world.core(1).replica.begin_install();
     assert!(!world.core(1).is_serving());
     world.pass(Millis(200));
     assert!(world.core(1).is_serving());

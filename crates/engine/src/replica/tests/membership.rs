@@ -1,6 +1,6 @@
 //! Entries and snapshots that change the membership or the leader.
 
-use ostler_tree::{Member, MembershipChange};
+use ostler_tree::Member;
 use ostler_types::NodeId;
 use ostler_types::member::ServerSpec;
 
@@ -12,8 +12,9 @@ fn entries_without_commands_count_as_applied_and_have_checkpoints() {
     let applied = |world: &World| world.replica.state.read().applied_index();
     world.apply_in_turns(&[], 1);
     assert_eq!(applied(&world), LogIndex(1));
-    let (index, change) = (LogIndex(CHECKPOINT_ENTRIES), MembershipChange::AddVoter { node: NodeId(9) });
-    world.replica.apply_membership((Term(1), index), change, None, &mut Vec::new());
+    let index = LogIndex(CHECKPOINT_ENTRIES);
+    let change = MembershipEntry { step: Step::AddVoter, node: NodeId(9), context: Bytes::new() };
+    world.replica.apply_membership(&log_entry(index.0, &Bytes::new()), &change);
     assert_eq!(applied(&world), index);
     assert_eq!(world.replica.checkpoint(index), Some(world.replica.state.read().agreement_digest()));
 }
@@ -31,6 +32,6 @@ fn a_server_with_a_large_id_learns_its_slot_from_the_log_or_from_a_snapshot() {
 
     let mut snapshot = State::with_index_seed(7);
     snapshot.apply(&Command::AdoptMembers { members: [999, 1_000, 1_001].map(member).into() }, None);
-    world.replica.install(snapshot, &mut Vec::new());
+    world.replica.install(snapshot);
     assert_eq!(world.replica.slot(), Slot(252));
 }

@@ -43,7 +43,7 @@ fn commands_that_come_twice_or_too_early_are_not_answered() {
 fn only_a_frontend_with_watches_receives_changes() {
     let (mut world, mut client) = World::with_client();
     for (is_watching, replied) in [(false, &["reply"][..]), (true, &["change", "reply"])] {
-        world.replica.inboxes[0].set_watching(is_watching);
+        world.replica.outbox.inboxes()[0].set_watching(is_watching);
         world.carry_out(&[client.set()]);
         assert_eq!(world.replied(), [replied]);
     }

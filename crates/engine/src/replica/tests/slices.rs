@@ -60,7 +60,7 @@ impl Audit for Yields {
 fn a_reader_never_sees_a_state_that_is_ahead_of_its_inbox() {
     let (mut world, mut client) = World::with_client();
     world.replica.settings.audit = Some(Arc::new(Yields));
-    let (state, inbox) = (world.replica.state.clone(), world.replica.inboxes[0].clone());
+    let (state, inbox) = (world.replica.state.clone(), world.replica.outbox.inboxes()[0].clone());
     let mut replied = state.read().last_zxid();
     let reader = std::thread::spawn(move || {
         let mut looks = 0;
@@ -99,7 +99,7 @@ fn with_many_ephemerals() -> (World, Bytes) {
 fn the_end_of_a_session_with_many_ephemerals_spans_several_calls_and_loses_no_event() {
     let ((world, entry), (mut watched, _)) = (with_many_ephemerals(), with_many_ephemerals());
     crate::replay(&world.replica.state.clone(), &[log_entry(world.index + 1, &entry)]).unwrap();
-    watched.replica.inboxes[0].set_watching(true);
+    watched.replica.outbox.inboxes()[0].set_watching(true);
     let (before, calls) = (watched.replica.since_snapshot(), watched.apply_in_turns(&entry, usize::MAX));
     assert!(!calls.is_empty() && calls.iter().all(|&done| done == 0), "{calls:?}");
     assert_eq!(watched.replica.since_snapshot().bytes, before.bytes + entry.len() as u64);
@@ -109,7 +109,7 @@ fn the_end_of_a_session_with_many_ephemerals_spans_several_calls_and_loses_no_ev
         Published::Changing(packed) | Published::ChangedMany(packed) => packed.clone().unpack().count(),
         item => usize::from(matches!(item, Published::Changed(_))),
     };
-    let published = watched.replica.inboxes[0].take();
+    let published = watched.replica.outbox.inboxes()[0].take();
     assert_eq!(published.iter().flat_map(|it| &it.items).map(events).sum::<usize>(), 2 * 300 * SLICE);
 }
 
@@ -118,24 +118,19 @@ fn the_count_for_a_new_quota_is_a_slow_command() {
     let (mut world, mut client) = World::with_client();
     let paths = ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_stats"];
     let entry = world.entry(&paths.map(|path| client.create(path, b"", 0)));
-    let at = (Term(1), LogIndex(world.index + 1));
+    let entry = log_entry(world.index + 1, &entry);
     let budget = &mut ApplyBudget { slow: SlowCommands::None, ..ApplyBudget::unlimited() };
-    assert!(!world.replica.apply(at, &entry, (budget, None), None, NOW, &mut Vec::new()).unwrap());
-    assert_eq!(budget.done, 1);
+    assert!(!world.replica.apply(&entry, budget, None, None, NOW).unwrap());
+    assert_eq!(world.replica.cursor().commands_applied(), 1);
 }
 
 #[test]
 fn a_snapshot_replaces_a_suspended_command() {
     let (mut world, entry) = with_many_ephemerals();
-    let (at, budget) = ((Term(1), LogIndex(world.index + 1)), &mut ApplyBudget::unlimited());
-    assert!(!world.replica.apply(at, &entry, (budget, None), None, NOW, &mut Vec::new()).unwrap());
+    let (entry, budget) = (log_entry(world.index + 1, &entry), &mut ApplyBudget::unlimited());
+    assert!(!world.replica.apply(&entry, budget, None, None, NOW).unwrap());
     world.replied();
-    world.replica.install(State::with_index_seed(7), &mut Vec::new());
+    world.replica.install(State::with_index_seed(7));
     assert_eq!(world.replied(), [["replaced", "settled"]]);
-    assert!(!world.replica.has_suspended_command());
-}
-
-fn log_entry(index: u64, data: &Bytes) -> ostler_replication::LogEntry {
-    let kind = ostler_replication::EntryKind::Normal;
-    ostler_replication::LogEntry { term: Term(1), index: LogIndex(index), kind, data: data.clone() }
+    assert!(!world.replica.cursor().is_within_command());
 }

@@ -10,26 +10,26 @@
 mod agreement;
 mod catch_up;
 mod clock;
+mod disk_lags;
 mod disk_space;
 mod durability;
 mod edited_lines;
 mod expansion;
 mod failover;
 mod findings;
-mod install;
-mod leadership;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod log_syncs;
-mod memory;
 mod placement;
+mod proposer;
 mod prospects;
+mod reconfiguration;
 mod removal;
-mod scheduling;
 mod service;
 mod session_reports;
+mod shortage;
 mod slow_commits;
-mod survival;
+mod snapshots;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -59,9 +59,9 @@ pub use disk_space::SpaceElsewhere;
 use durability::{AppliedZxids, BacklogPressure, PendingRounds};
 pub use expansion::Expansion;
 use findings::SharedFindings;
-use install::Install;
-use memory::Shortage;
 use session_reports::SessionReports;
+use shortage::Shortage;
+use snapshots::Install;
 
 pub use ostler_replication::HardState;
 
@@ -344,7 +344,7 @@ pub struct Core {
     agreement: Agreement,
     rounds: PendingRounds,
     applied_zxids: AppliedZxids,
-    disk_lags: survival::DiskLags,
+    disk_lags: disk_lags::DiskLags,
     backlog_pressure: BacklogPressure,
     install: Option<Install>,
     /// The last snapshot offer, if this server has reported its failure to the sender.
@@ -359,7 +359,7 @@ pub struct Core {
     snapshot_waits_since: Option<MonoTime>,
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
-    reconfiguring: leadership::ReconfigProgress,
+    reconfiguring: reconfiguration::ReconfigProgress,
     edited_lines: edited_lines::EditedLines,
     expansion: expansion::ExpansionProgress,
     prospects: prospects::Prospects,
@@ -426,7 +426,7 @@ impl Core {
             snapshot_waits_since: None,
             campaigns: None,
             membership: Nodes::default(),
-            reconfiguring: leadership::ReconfigProgress::default(),
+            reconfiguring: reconfiguration::ReconfigProgress::default(),
             edited_lines: Default::default(),
             expansion: expansion::ExpansionProgress::new(now),
             prospects: Default::default(),
@@ -571,7 +571,7 @@ impl Core {
     /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
     pub fn unauthenticated_peer(&mut self, server: ServerId, now: MonoTime) {
         const MAX_UNAUTHENTICATED: usize = 254;
-        self.unauthenticated.retain(|_, heard| now.since(*heard) < leadership::ANNOUNCEMENT_TTL_MS);
+        self.unauthenticated.retain(|_, heard| now.since(*heard) < reconfiguration::ANNOUNCEMENT_TTL_MS);
         if self.unauthenticated.len() < MAX_UNAUTHENTICATED {
             self.unauthenticated.insert(server, now);
         }

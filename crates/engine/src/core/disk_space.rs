@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
 
 use super::Core;
-use super::memory::Shortage;
+use super::shortage::Shortage;
 use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 /// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.

@@ -7,7 +7,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId};
 
 use super::Core;
-use super::leadership::ANNOUNCEMENT_TTL_MS;
+use super::reconfiguration::ANNOUNCEMENT_TTL_MS;
 use crate::peer::{LINES_VERSION, PeerFrame};
 
 /// Interval between two attempts of the leader.

@@ -11,7 +11,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Slot};
 
 use super::Core;
-use super::leadership::ANNOUNCEMENT_TTL_MS;
+use super::reconfiguration::ANNOUNCEMENT_TTL_MS;
 use crate::peer::{LINES_VERSION, PeerFrame};
 
 /// A prospective member that has been silent for this long is removed. It is added again when it returns.

@@ -3,7 +3,7 @@
 
 use ostler_types::LogIndex;
 
-use super::install::Install;
+use super::snapshots::Install;
 use super::{Core, CoreEffect, CoreNotice};
 
 impl Core {

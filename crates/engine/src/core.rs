@@ -1,310 +1,116 @@
-//! The consensus side of one server: Raft, the local [`Replica`], and messages to other servers. The caller reports
-//! events and the time, and performs the [`CoreEffect`]s. A single server uses the same code path as a larger ensemble.
+//! The consensus side of one server. The caller reports events and the time, and performs the [`CoreEffect`]s. A single server
+//! uses the same code path as a larger ensemble.
 //!
-//! * Commands of this server's clients stay in the replica until they are applied. Meanwhile they are forwarded to the
-//!   leader: into the local schedule if this server leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
-//!   term changes, or the link to it breaks, all of them are forwarded again.
-//! * Numbered reports list the active sessions for the leader. Its acknowledgements renew the lease under which this
-//!   server serves its clients ([`SessionReports`]).
+//! [`Core`] routes each event to Raft, to the local [`Replica`] and to its parts, the modules below. A part has private state and
+//! never names the core: it gets what it needs as arguments, and can change only what it borrows mutably.
+//!
+//! | job | parts |
+//! |---|---|
+//! | other servers | `peers`, `announcements`, `agreement`, `shortage`, `disk_space` |
+//! | elections | `role`, `failover`, `placement` |
+//! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
+//! | sessions | `session_reports`, `slow_commits`, `findings` |
+//! | members | `reconfiguration`, `edited_lines`, `expansion`, `feature_level` |
+//! | monitoring | `service`, `disk_lags`, `log_syncs` |
 
 mod agreement;
-mod catch_up;
+mod announcements;
 mod clock;
+mod committed;
 mod disk_lags;
 mod disk_space;
 mod durability;
 mod edited_lines;
+mod effects;
 mod expansion;
 mod failover;
+mod feature_level;
 mod findings;
+mod forwarder;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod log_syncs;
+mod peers;
 mod placement;
 mod proposer;
-mod prospects;
 mod reconfiguration;
-mod removal;
+mod role;
 mod service;
 mod session_reports;
+mod settings;
 mod shortage;
 mod slow_commits;
 mod snapshots;
+mod status;
+mod view;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ostler_fairness::LogSchedule;
 use ostler_recorder::STALL_MS;
-use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
-use ostler_tree::{Member, Settings, State};
+use ostler_replication::{
+    EntryKind, LogRead, LogReadOutcome, Output, PeerMessage, Replicator, SnapshotOffer,
+};
+use ostler_tree::{Command, Moment, ServerLines, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term, Zxid};
+use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
-use crate::batch::{Batch, BatchBuilder, Proposals};
-use crate::cleaner::CleanerSettings;
-use crate::command::CommandError;
-use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
-use crate::group_commit::GroupCommit;
+use crate::batch::ends_and_attaches;
+use crate::expiry::Leases;
+use crate::identity::{Conflict, Conflicts};
 use crate::leader::Leader;
-use crate::peer::{FrameError, PeerFrame, RECEIPTS_VERSION};
-use crate::placement::{PlacementSettings, TransferReason};
-use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd, SlowCommands};
+use crate::peer::{self, PeerFrame, Report};
+use crate::placement::{Move, MoveRefusal, TransferReason};
+use crate::replica::{ApplyBudget, FrontendRequests, Replica, SlowCommands};
+use crate::service::{Degradation, ServiceView};
 use crate::stalls::StallDetector;
-use crate::{BetweenSteps, EnsembleView, FrontendId, Lease};
+use crate::{BetweenSteps, Lease};
 use agreement::Agreement;
 use clock::LogClock;
+use committed::CommittedEntries;
 use disk_space::DiskSpace;
-pub use disk_space::SpaceElsewhere;
 use durability::{AppliedZxids, BacklogPressure, PendingRounds};
-pub use expansion::Expansion;
+use edited_lines::EditedLines;
+use effects::Effects;
+use expansion::ExpansionProgress;
+use failover::Campaigns;
 use findings::SharedFindings;
+use forwarder::Forwarder;
+use log_syncs::LogSyncs;
+use peers::Peers;
+use placement::Placement;
+use proposer::Proposer;
+use reconfiguration::Action;
+use role::{Leadership, Role};
+use service::Measurements;
 use session_reports::SessionReports;
 use shortage::Shortage;
-use snapshots::Install;
+use snapshots::Snapshots;
 
-pub use ostler_replication::HardState;
+pub use disk_space::SpaceElsewhere;
+pub use effects::{CoreEffect, CoreError, CoreNotice, Persist};
+pub use expansion::Expansion;
+pub use settings::CoreSettings;
+pub use status::CoreStatus;
 
-/// Maximum number of rounds that are neither durable nor committed. At the limit, further commands accumulate into one entry.
-const MAX_ROUNDS_IN_FLIGHT: usize = 2;
-/// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
-const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Number of apply slices after which the core yields so that messages to other servers are sent. A slice takes a
 /// fraction of a millisecond, so the total is well below the election timeout.
 const APPLY_BUDGET_SLICES: usize = 1_000;
 /// The same for slow commands. Slices do not measure the time that frontends take for their events.
 const APPLY_BUDGET_SLOW: u8 = 8;
 
-/// Configuration of the core.
-#[derive(Clone, Debug)]
-pub struct CoreSettings {
-    /// Replicated settings. A new leader logs its own if they differ from those in the state.
-    pub replicated: Settings,
-    /// The container and TTL cleaner.
-    pub cleaner: CleanerSettings,
-    /// Session expiry settings, used while this server leads.
-    pub expiry: ExpirySettings,
-    /// The `server.N` lines of this server's configuration. Only its own has a node. A single server records that line in its
-    /// state, so that others can join it.
-    pub own_members: BTreeMap<ServerId, Member>,
-    /// Whether a single server also records the other lines, and waits for those servers. Otherwise `reconfig` adds them.
-    pub adopts_all_lines: bool,
-    /// Whether this server is configured as standalone. If it is also the only member, the membership is removed.
-    pub is_standalone: bool,
-    /// Capacity of the send queue to each other server, in bytes.
-    pub queue_bytes: usize,
-    pub ensemble: std::sync::Arc<EnsembleView>,
-    pub placement: PlacementSettings,
-}
-
-/// An action that the server must perform. Effects must be performed in order.
-pub enum CoreEffect {
-    /// Send a frame to a node. If the send queue is full, a `must_deliver` frame breaks the link. Any other frame is
-    /// dropped, and the caller calls [`Core::unreachable`].
-    Send {
-        node: NodeId,
-        frame: Bytes,
-        /// Whether the link must break if the frame is lost.
-        must_deliver: bool,
-    },
-    /// Make a round durable, then send its frames and call [`Core::persisted`].
-    Persist(Persist),
-    /// Wake a frontend whose inbox has new items.
-    Wake(FrontendId),
-    /// Write a snapshot of the current state, then call [`Core::snapshot_written`] or [`Core::snapshot_failed`].
-    WriteSnapshot {
-        /// Term of the snapshot's last entry.
-        term: Term,
-        /// Index of the snapshot's last entry.
-        index: LogIndex,
-        /// Voters and learners at that index.
-        membership: Nodes,
-        /// Whether that entry is not yet durable in the local log.
-        is_ahead_of_log: bool,
-    },
-    /// Fetch a snapshot from a node, verify it, make it durable and restore it; then call
-    /// [`Core::snapshot_fetched`] or [`Core::fetch_failed`].
-    FetchSnapshot { node: NodeId, offer: SnapshotOffer },
-    /// Drop the old state, which a snapshot has replaced. This may take long.
-    Discard(Box<State>),
-    /// Log an event.
-    Notice(CoreNotice),
-}
-
-/// One round of Raft output to write to the log.
-#[derive(Debug)]
-pub struct Persist {
-    /// Round number to pass to [`Core::persisted`].
-    pub number: u64,
-    /// Index and term of the installed snapshot, if the log restarts from one. Written first.
-    pub install: Option<(LogIndex, Term)>,
-    /// Entries to append, overwriting any of the same or a higher index.
-    pub entries: Vec<LogEntry>,
-    /// Hard state to append after the entries.
-    pub hard_state: Option<HardState>,
-    /// Whether the round needs an fsync.
-    pub must_sync: bool,
-    /// Frames to send once the round is durable.
-    pub then_send: Vec<(NodeId, Bytes)>,
-}
-
-/// An event in the core that the server logs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CoreNotice {
-    /// The leader has changed or is no longer known.
-    Leader {
-        /// The leader's node id, if known.
-        leader: Option<NodeId>,
-        /// The leader's server id, if it is a member.
-        server: Option<ServerId>,
-        /// The current term.
-        term: Term,
-    },
-    SessionEnded(SessionEnd),
-    /// This server is the leader and stalled for this many milliseconds. The stall does not count against session
-    /// timeouts.
-    Stalled(Millis),
-    /// This server is the leader and a large share of all sessions is about to expire. `None` clears the alarm.
-    ExpiryAlarm(Option<ExpiryAlarm>),
-    /// This server is the leader and its wall clock is this many milliseconds ahead of the majority's. Entries are
-    /// stamped with the majority's time.
-    ClockAlarm(i64),
-    /// This server's state differs from the majority's. The server must stop serving.
-    Diverged {
-        /// Index at which the digests were compared.
-        index: LogIndex,
-        /// This server's digest.
-        ours: u64,
-        /// The majority's digest.
-        expected: u64,
-    },
-    /// Another server's state differs from this server's.
-    PeerDiverged {
-        node: NodeId,
-        /// Index at which the digests were compared.
-        index: LogIndex,
-    },
-    /// A peer sent a frame that cannot be decoded.
-    BadFrame {
-        node: NodeId,
-        /// The decoding error.
-        error: FrameError,
-    },
-    /// This server has started to fetch a snapshot to catch up.
-    Fetching {
-        node: NodeId,
-        index: LogIndex,
-    },
-    /// A fetched snapshot has been installed.
-    Installed {
-        index: LogIndex,
-    },
-    /// This server has been removed from the ensemble and no longer serves clients.
-    Removed,
-    /// This server is the leader and its disk has stalled, so it is transferring leadership.
-    DiskStalled {
-        /// Duration of the stall in milliseconds.
-        for_ms: Millis,
-    },
-    /// This server has transferred leadership to `to`, which leads in `term`.
-    Transferred {
-        to: ServerId,
-        term: Term,
-        reason: TransferReason,
-    },
-    /// A membership entry was applied. Holds the new voters and learners.
-    Nodes(Nodes),
-}
-
-/// A fatal error. The server must stop, because continuing could lose or corrupt data.
-#[derive(Debug, thiserror::Error)]
-pub enum CoreError {
-    /// A committed entry cannot be applied.
-    #[error("cannot apply log entry {index}: {error}")]
-    Entry { index: LogIndex, error: CommandError },
-    /// A membership entry cannot be decoded.
-    #[error("cannot apply log entry {index}: it {error}")]
-    Membership { index: LogIndex, error: ostler_replication::EntryError },
-    /// See [`ostler_replication::HistoryError`].
-    #[error(transparent)]
-    History(#[from] ostler_replication::HistoryError),
-}
-
-/// Status of this server, for monitoring.
-#[derive(Clone, Debug, Default)]
-pub struct CoreStatus {
-    /// This server's node id.
-    pub node: NodeId,
-    /// Whether this server is the leader.
-    pub is_leader: bool,
-    /// Node id of the leader.
-    pub leader: Option<NodeId>,
-    pub term: Term,
-    /// Highest index known to be committed.
-    pub committed: LogIndex,
-    /// Last entry applied.
-    pub applied: LogIndex,
-    /// Last entry that is applied and durable in the local log.
-    pub durable: LogIndex,
-    /// Last transaction that is applied and durable in the local log.
-    pub durable_zxid: Zxid,
-    /// Last entry in the log.
-    pub last: LogIndex,
-    /// Voters and learners.
-    pub membership: Nodes,
-    /// On the leader: replication progress of the other nodes.
-    pub peers: Vec<ostler_replication::PeerProgress>,
-    /// Bytes and number of chunks of local clients' commands that are not applied yet.
-    pub pending: (usize, usize),
-    /// Whether sessions can be opened here.
-    pub serving: bool,
-    /// The last contact with a majority, as [`Lease`] counts it.
-    pub contact: MonoTime,
-    /// Factor by which election timeouts are extended for slow disks or high latency.
-    pub slowness: u64,
-    /// Whether this server's state was found to differ from the others'.
-    pub diverged: bool,
-    /// Whether this server has been removed from the ensemble.
-    pub removed: bool,
-    /// The reason why this server does not serve while a single server expands.
-    pub expansion: Option<Expansion>,
-    /// Changes of leader seen since the start.
-    pub leader_changes: u64,
-    /// Number of times that pending commands were forwarded again.
-    pub forwarded_again: u64,
-    /// Total time credited to sessions for stalls while leading, milliseconds.
-    pub stalled_ms: Millis,
-    /// On the leader: sessions that may expire.
-    pub expiry: ExpiryStatus,
-    /// On the leader: the time at which it became leader.
-    pub leading_since: Option<MonoTime>,
-    /// Statistics of this server's proposals.
-    pub proposals: Proposals,
-    /// Commands that were committed while this server led.
-    pub commits: u64,
-    /// Times that a server caught up from this leader's log, after a new link or an election.
-    pub log_syncs: u64,
-    /// Sessions that were resumed on other servers while this server led.
-    pub remote_resumes: u64,
-}
-
-/// The link to another node.
-#[derive(Debug)]
-struct Link {
-    server: ServerId,
-    /// Version of the protocol between servers.
-    version: u16,
-    up: bool,
-    /// Whether the node's port has refused a connection since the link was last up.
-    has_stopped: bool,
-    /// Arrival time of the last frame.
-    heard: MonoTime,
-    /// When the link was last up.
-    was_up: MonoTime,
-    /// The node's match index at its last failed snapshot fetch, and the number of failures at that index.
-    failed_fetches: (LogIndex, u64),
-    sync: log_syncs::LogSync,
-    service: service::PeerService,
+/// Borrows a [`View`](view::View). A method would borrow the whole core, including the part that is being called.
+macro_rules! view {
+    ($core:expr) => {
+        &$crate::core::view::View {
+            settings: &$core.settings,
+            replicator: &$core.replicator,
+            replica: &$core.replica,
+            peers: &$core.peers,
+            lease: &$core.lease,
+            is_serving: $core.is_serving(),
+        }
+    };
 }
 
 /// The consensus state machine of one server. See the module documentation.
@@ -312,136 +118,90 @@ pub struct Core {
     settings: CoreSettings,
     replicator: Replicator,
     replica: Replica,
-    lease: std::sync::Arc<Lease>,
-    leader: Option<Leader>,
-    /// On the leader: commands waiting to be proposed.
-    batch: BatchBuilder,
-    /// On the leader: writes that wait for their share of the log.
-    schedule: LogSchedule<Bytes>,
-    /// Number of this leader's commands that are applied. The schedule's positions count commands.
-    applied_commands: u64,
-    group_commit: GroupCommit,
-    commit_timer: slow_commits::CommitTimer,
-    /// The last observed leader and term.
-    known: (Option<NodeId>, Term),
-    /// The last leader that was known, with its term. It has the commands that were forwarded.
-    forwarded_to: Option<(NodeId, Term)>,
-    /// Whether commands can be forwarded: this server leads, or its link to the leader is up.
-    can_forward: bool,
-    links: BTreeMap<NodeId, Link>,
-    /// Uninitialized servers that have announced themselves, with the node id and the time of the announcement.
-    unborn: BTreeMap<ServerId, (NodeId, MonoTime)>,
-    /// For each server id, the time when an unauthenticated peer last claimed to be that server, uninitialized.
-    unauthenticated: BTreeMap<ServerId, MonoTime>,
-    contact: SessionReports,
-    findings: SharedFindings,
+    lease: Arc<Lease>,
+    effects: Effects,
+
+    peers: Peers,
+    agreement: Agreement,
+    memory: Shortage,
+    disk_space: DiskSpace,
+
+    role: Role,
+    campaigns: Campaigns,
+    placement: Placement,
+
+    forwarder: Forwarder,
+    proposer: Proposer,
     clock: LogClock,
+    rounds: PendingRounds,
+    backlog_pressure: BacklogPressure,
+    applied_zxids: AppliedZxids,
+    committed: CommittedEntries,
+    snapshots: Snapshots,
+
+    reports: SessionReports,
+    findings: SharedFindings,
+
+    edited_lines: EditedLines,
+    expansion: ExpansionProgress,
+    /// A removed server serves no clients, and can be added again with its disk.
+    is_removed: bool,
+
+    service: Measurements,
+    log_syncs: LogSyncs,
     stalls: StallDetector,
     /// The length of the last stall, until it is taken.
     last_stall: Option<Millis>,
-    shortage: Shortage,
-    disk_space: DiskSpace,
-    agreement: Agreement,
-    rounds: PendingRounds,
-    applied_zxids: AppliedZxids,
-    disk_lags: disk_lags::DiskLags,
-    backlog_pressure: BacklogPressure,
-    install: Option<Install>,
-    /// The last snapshot offer, if this server has reported its failure to the sender.
-    failed_offer: Option<(NodeId, LogIndex)>,
-    snapshot_running: bool,
-    /// Whether a snapshot must start as soon as none is being written.
-    is_snapshot_requested: bool,
-    /// Whether the last snapshot could not be written.
-    has_snapshot_failed: bool,
-    no_snapshot_before: MonoTime,
-    /// Time since which a snapshot has been due and has waited for the local log.
-    snapshot_waits_since: Option<MonoTime>,
-    campaigns: Option<failover::Campaigns>,
-    membership: Nodes,
-    reconfiguring: reconfiguration::ReconfigProgress,
-    edited_lines: edited_lines::EditedLines,
-    expansion: expansion::ExpansionProgress,
-    prospects: prospects::Prospects,
-    service: service::Measurements,
-    placement: placement::Placement,
-    /// Whether the leader's own tasks must run in this iteration.
-    has_leader_work: bool,
-    applied: LogIndex,
-    /// Committed entries that are not applied yet.
-    committed: VecDeque<LogEntry>,
-    budget: ApplyBudget,
-    effects: Vec<CoreEffect>,
-    status: CoreStatus,
 }
 
+/// The main loop.
 impl Core {
     /// Creates a core from a recovered log and state. `frontends` is the number of frontends that report to it.
     pub fn new(
         settings: CoreSettings,
         replicator: Replicator,
         replica: Replica,
-        lease: std::sync::Arc<Lease>,
+        lease: Arc<Lease>,
         frontends: usize,
         now: MonoTime,
     ) -> Core {
+        let own = replicator.node_id();
         let clock = LogClock::new(&replica.state().read(), now);
-        let contact = SessionReports::new(frontends, replica.nonce(), now);
+        let committed = CommittedEntries::after(replica.state().read().applied_index());
         let mut core = Core {
-            settings,
-            known: (None, replicator.term()),
-            forwarded_to: None,
-            replicator,
-            replica,
-            lease,
-            leader: None,
-            batch: BatchBuilder::default(),
-            schedule: LogSchedule::default(),
-            applied_commands: 0,
-            group_commit: GroupCommit::default(),
-            commit_timer: Default::default(),
-            can_forward: false,
-            links: BTreeMap::new(),
-            unborn: BTreeMap::new(),
-            unauthenticated: BTreeMap::new(),
+            effects: Effects::default(),
+            peers: Peers::new(own),
+            agreement: Agreement::default(),
+            memory: Shortage::default(),
+            disk_space: DiskSpace::default(),
+            role: Role::new(own, replicator.term()),
+            campaigns: Campaigns::default(),
+            placement: Placement::default(),
+            forwarder: Forwarder::default(),
+            proposer: Proposer::default(),
             clock,
+            rounds: PendingRounds::default(),
+            backlog_pressure: BacklogPressure::default(),
+            applied_zxids: AppliedZxids::default(),
+            committed,
+            snapshots: Snapshots::default(),
+            reports: SessionReports::new(frontends, replica.nonce(), now),
+            findings: SharedFindings::default(),
+            edited_lines: EditedLines::default(),
+            expansion: ExpansionProgress::new(now),
+            is_removed: false,
+            service: Measurements::default(),
+            log_syncs: LogSyncs::default(),
             // The time until the first iteration belongs to the start.
             stalls: StallDetector::new(MonoTime::MAX),
             last_stall: None,
-            shortage: Shortage::default(),
-            disk_space: DiskSpace::default(),
-            contact,
-            findings: SharedFindings::default(),
-            agreement: Agreement::default(),
-            rounds: PendingRounds::default(),
-            applied_zxids: AppliedZxids::default(),
-            disk_lags: Default::default(),
-            backlog_pressure: BacklogPressure::default(),
-            install: None,
-            failed_offer: None,
-            snapshot_running: false,
-            is_snapshot_requested: false,
-            has_snapshot_failed: false,
-            no_snapshot_before: MonoTime::ZERO,
-            snapshot_waits_since: None,
-            campaigns: None,
-            membership: Nodes::default(),
-            reconfiguring: reconfiguration::ReconfigProgress::default(),
-            edited_lines: Default::default(),
-            expansion: expansion::ExpansionProgress::new(now),
-            prospects: Default::default(),
-            service: Default::default(),
-            placement: Default::default(),
-            has_leader_work: false,
-            applied: LogIndex(0),
-            committed: VecDeque::new(),
-            budget: ApplyBudget::unlimited(),
-            effects: Vec::new(),
-            status: CoreStatus::default(),
+            settings,
+            replicator,
+            replica,
+            lease,
         };
-        core.applied = core.replica.state().read().applied_index();
-        core.note_membership();
-        core.check_own_membership(core.replica.removed_in_replay.contains(&core.replicator.node_id()));
+        core.nodes_changed();
+        core.check_own_membership(core.replica.removed_in_replay.contains(&own));
         core.measure_state();
         core.publish_service(now);
         if core.replicator.is_alone() {
@@ -461,8 +221,10 @@ impl Core {
             barrier,
             installs,
         } = requests;
-        self.contact.heard(frontend, touches, heard_through, barrier);
-        self.chain_resumes(&mut handshakes, now);
+        self.reports.heard(frontend, touches, heard_through, barrier);
+        if self.proposer.are_commits_slow(now) {
+            slow_commits::chain_resumes(&mut handshakes, &self.replica, &self.replicator, self.applied());
+        }
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
 
@@ -471,14 +233,18 @@ impl Core {
         self.measure_state();
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
-        self.backlog_pressure.observe(self.is_held_by_own_disk());
+        self.backlog_pressure.observe(proposer::is_held_by_own_disk(&self.replicator));
         self.leave_stalled_disk(now);
-        self.lease.set_quorum_stopped(self.is_quorum_stopped());
-        self.retry_silent_fetchers(now);
-        self.count_log_syncs();
+        self.lease.set_quorum_stopped(self.peers.is_quorum_stopped());
+        snapshots::retry_silent_fetchers(&mut self.replicator, &self.peers, now);
+        self.log_syncs.observe(&self.replicator, &self.peers);
         self.share_load(now);
-        self.expedite_resumes(now);
-        self.forget_added_prospects();
+        if let Some(index) = self.proposer.expedite_resumes(&mut self.replicator, now) {
+            let term = self.replicator.term();
+            self.broadcast(peer::RECEIVED_VERSION, &PeerFrame::Received { term, index });
+            self.accept_resumes(term, index);
+        }
+        self.peers.forget_added(self.replica.state().read().membership());
         self.observe_expansion(now);
         self.measure_service(now);
     }
@@ -486,203 +252,6 @@ impl Core {
     /// Whether nothing waits for the next tick, so that it may be performed as late as just before the next event.
     pub fn may_defer_tick(&self) -> bool {
         self.is_settled() && !self.has_backlog() && self.replicator.is_next_tick_quiet()
-    }
-
-    /// Marks round `number` and all earlier rounds as durable.
-    pub fn persisted(&mut self, number: u64) {
-        let durable = self.rounds.persisted(number);
-        self.service.persisted();
-        self.finish_install(durable);
-        self.replicator.persisted(durable);
-    }
-
-    /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
-    pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
-        let failed_fetches = (LogIndex(0), 0);
-        let service = service::PeerService::new(self.links.remove(&node), now);
-        self.service.report_soon();
-        self.links.insert(
-            node,
-            Link {
-                server,
-                version,
-                up: true,
-                has_stopped: false,
-                heard: now,
-                was_up: now,
-                failed_fetches,
-                sync: Default::default(),
-                service,
-            },
-        );
-        self.compare_software();
-        // Reports may have been lost with the previous link, or with an earlier process of that server.
-        let slot = self.replica.state().read().membership().slot_of(server);
-        if let (Some(leader), Some(slot)) = (&mut self.leader, slot) {
-            leader.expiry.interrupted(slot, now);
-        }
-        if let Some(slot) = slot {
-            self.findings.all.set_stopped(slot, false);
-        }
-        self.repeat_findings();
-        self.contact.forget(node);
-        self.edited_lines.forget(node);
-        self.clock.linked();
-        // A linked server is initialized.
-        self.unborn.remove(&server);
-        self.expansion.forget(server);
-        self.link_changed(node);
-        self.repeat_failure(node);
-        self.replicator.unreachable(node);
-        // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
-        // loss and stops.
-        self.replicator.send_heartbeats();
-        self.campaign_if_new(now);
-    }
-
-    /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has
-    /// exited.
-    pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: MonoTime) {
-        if let Some(link) = self.links.get_mut(&node) {
-            link.up = false;
-            link.has_stopped |= is_gone;
-            link.was_up = now;
-        }
-        self.link_changed(node);
-        if is_gone && let Some(slot) = self.slot_of(node) {
-            self.findings.all.set_stopped(slot, true);
-        }
-        if is_gone && self.replicator.leader() == Some(node) {
-            self.leader_is_gone(node, now);
-        }
-        // A script that has stopped this server may ask at once whether it can stop the next.
-        self.publish_service(now);
-    }
-
-    /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
-    /// or as the replacement for its own old disk.
-    pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
-        self.unborn.insert(server, (node, now));
-        self.expansion.forget(server);
-        self.replace(server, node, now);
-    }
-
-    /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
-    /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
-    pub fn unauthenticated_peer(&mut self, server: ServerId, now: MonoTime) {
-        const MAX_UNAUTHENTICATED: usize = 254;
-        self.unauthenticated.retain(|_, heard| now.since(*heard) < reconfiguration::ANNOUNCEMENT_TTL_MS);
-        if self.unauthenticated.len() < MAX_UNAUTHENTICATED {
-            self.unauthenticated.insert(server, now);
-        }
-    }
-
-    fn link_changed(&mut self, node: NodeId) {
-        if self.forwarded_to.is_some_and(|(leader, _)| leader == node) {
-            // Commands on the old link may be lost.
-            self.forward_again();
-        }
-        self.reoffer_snapshot(node);
-    }
-
-    /// Reports that a frame for `node` was dropped.
-    pub fn unreachable(&mut self, node: NodeId) {
-        self.replicator.unreachable(node);
-        // The frame may have been a snapshot offer or a report. A lost report must be resent, because the
-        // acknowledgement of a later report also covers earlier ones.
-        self.reoffer_snapshot(node);
-        if self.replicator.leader() == Some(node) {
-            self.contact.restart();
-        }
-    }
-
-    /// Reports that a part of a frame from `node` has arrived.
-    pub fn receiving(&mut self, node: NodeId, now: MonoTime) {
-        if let Some(link) = self.links.get_mut(&node) {
-            link.heard = now;
-        }
-        self.replicator.receiving(node);
-    }
-
-    /// Handles a frame from `node`.
-    ///
-    /// # Errors
-    /// The error is fatal: this server must stop.
-    pub fn frame(&mut self, node: NodeId, bytes: Bytes, now: MonoTime) -> Result<(), CoreError> {
-        if let Some(link) = self.links.get_mut(&node) {
-            link.heard = now;
-        }
-        let frame = match PeerFrame::decode(bytes) {
-            Ok(frame) => frame,
-            Err(error) => {
-                self.effects.push(CoreEffect::Notice(CoreNotice::BadFrame { node, error }));
-                return Ok(());
-            }
-        };
-        match frame {
-            PeerFrame::Consensus(message) => {
-                // Ignore messages whose sender or recipient does not match the link.
-                if message.from() == node && message.to() == self.replicator.node_id() {
-                    if let Some(round) = message.answered_round() {
-                        self.handle_round_answer(node, round, now);
-                    }
-                    self.consensus(node, message)?;
-                }
-            }
-            PeerFrame::Forward { term, commands, tickets } => {
-                if self.replicator.is_leader() && self.replicator.term() == term {
-                    tickets.runs(&commands).for_each(|run| self.schedule(run, now));
-                }
-                // A server that has stepped down never leads again in the same term. The sender forwards its commands
-                // again when it learns of the next leader, so the frame is dropped.
-            }
-            PeerFrame::NotLeading { .. } | PeerFrame::Obsolete => {}
-            PeerFrame::Report(report) => self.handle_report(node, report, now),
-            PeerFrame::ReportAck { number, commit } => {
-                if self.replicator.leader() == Some(node) {
-                    self.handle_report_ack(node, number, commit);
-                }
-            }
-            PeerFrame::SnapshotFailed { .. } => self.handle_fetch_failure(node),
-            PeerFrame::Diverged { index, expected } => self.check_own_digest(index, expected),
-            PeerFrame::NotMember { index } => self.handle_not_member(index),
-            PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
-            PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
-            PeerFrame::Usage(reports) => {
-                self.settings.ensemble.sharing().meters.record_reports(node, reports, now)
-            }
-            PeerFrame::Refused(all) => self.settings.ensemble.sharing().meters.record_refusals(all, now),
-            PeerFrame::Watched(paths) => {
-                self.settings.ensemble.sharing().fan_out.set_remote(node, paths, now)
-            }
-            PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
-            PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
-            PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
-            PeerFrame::Service(frame) => self.handle_service_report(node, *frame, now),
-            PeerFrame::Received { term, index } => self.accept_resumes(term, index),
-            PeerFrame::Findings(all) => self.handle_findings(all, now),
-            PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
-        }
-        Ok(())
-    }
-
-    /// Kills a session on an operator's request. Returns `false`, without effect, if this server is not the leader.
-    pub fn kill(&mut self, session: SessionId, now: MonoTime, wall_ms: i64) -> bool {
-        self.detect_stall(now);
-        let wall_ms = self.log_time(now, wall_ms).time_ms;
-        let Some(leader) = &mut self.leader else { return false };
-        leader.kill(session, now, wall_ms);
-        true
-    }
-
-    /// Whether every round is durable and no command of this server's clients is pending.
-    pub fn is_settled(&self) -> bool {
-        self.rounds.are_durable() && self.replica.is_settled()
-    }
-
-    /// Whether every round is durable.
-    pub fn is_durable(&self) -> bool {
-        self.rounds.are_durable()
     }
 
     /// Proposes commands, hands rounds to the disk and applies committed entries until no work is left. A long apply
@@ -708,61 +277,640 @@ impl Core {
     ) -> Result<(), CoreError> {
         self.detect_stall(now);
         self.replica.recorder().observe(now, wall_ms);
-        self.observe_disk(now);
+        self.service.observe_disk(&self.rounds, now);
         self.campaign_if_due(now);
-        self.has_leader_work = true;
-        self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
-        self.budget.slow =
-            if slices.is_some() { SlowCommands::None } else { SlowCommands::Leading(APPLY_BUDGET_SLOW) };
+        self.role.mark_tasks_due();
+        let mut budget = match slices {
+            Some(slices) => ApplyBudget { slices, slow: SlowCommands::None },
+            None => {
+                ApplyBudget { slices: APPLY_BUDGET_SLICES, slow: SlowCommands::Leading(APPLY_BUDGET_SLOW) }
+            }
+        };
         let was_suspended = self.will_resume_command();
-        self.apply(now, between_steps)?;
+        self.apply(&mut budget, between_steps, now)?;
         if was_suspended {
             self.detect_stall(now);
         }
         // The followers must learn of a commit first, so that they apply a slow command at the same time.
-        self.budget.slow = SlowCommands::None;
+        budget.slow = SlowCommands::None;
         loop {
             self.observe_leader(now);
             if self.replicator.is_disk_behind() {
                 self.rounds.overtake(self.replicator.committed(), now);
             }
-            if std::mem::take(&mut self.has_leader_work) && !self.replica.cursor().is_within_command() {
+            if self.role.take_tasks_due() && !self.replica.cursor().is_within_command() {
                 self.run_leader_tasks(now, wall_ms);
             }
             self.forward_commands(now);
-            self.release_writes(now);
             self.propose(now, wall_ms);
-            self.report_clock(now, wall_ms);
+            self.clock.report(self.role.leadership(), now, wall_ms, &self.peers, &mut self.effects);
             self.drive_reports(now);
             let Some(output) = self.replicator.poll() else { break };
             self.perform(output, now);
-            self.apply(now, between_steps)?;
+            self.apply(&mut budget, between_steps, now)?;
         }
-        self.observe_stages(now);
+        self.end_iteration(now);
+        Ok(())
+    }
+
+    fn end_iteration(&mut self, now: MonoTime) {
+        self.service.observe_stages(self.applied(), view!(self), now);
         if !self.replica.cursor().is_within_command() {
             let zxid = || self.replica.state().read().last_zxid();
-            self.applied_zxids.record(self.applied, zxid, self.replicator.durable());
+            self.applied_zxids.record(self.applied(), zxid, self.replicator.durable());
         }
         self.replica.publish_now();
         self.replica.free_old_versions(now);
-        self.share_findings(now);
-        self.share_watched_paths(now);
-        // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
-        // commits.
-        for &frontend in self.replica.to_wake().iter().rev() {
-            self.effects.insert(0, CoreEffect::Wake(frontend));
+        self.findings.share(view!(self), &mut self.effects, now);
+        if let Some(paths) = self.settings.ensemble.sharing().fan_out.poll(now) {
+            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Watched(paths));
         }
+        self.effects.wake_first(self.replica.to_wake());
         self.replica.mark_woken();
         for end in self.replica.take_ended() {
-            self.effects.push(CoreEffect::Notice(CoreNotice::SessionEnded(end)));
+            self.effects.notice(CoreNotice::SessionEnded(end));
         }
         self.start_snapshot_if_due(now);
+    }
+
+    /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
+    pub fn next_deadline(&self) -> Option<MonoTime> {
+        let deadlines = [
+            self.role.tasks().filter(|_| self.may_expire()).and_then(Leader::next_deadline),
+            self.role.tasks().and_then(|leader| leader.expiry.next_observation()),
+            self.has_backlog().then_some(MonoTime::ZERO),
+            self.campaigns.next_deadline(),
+            self.proposer.next_deadline(&self.replicator, &self.rounds),
+            self.reports.next_deadline(),
+            self.replica.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Takes the effects that the server must perform, in order.
+    pub fn take_effects(&mut self) -> Vec<CoreEffect> {
+        self.effects.take()
+    }
+
+    /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
+    fn detect_stall(&mut self, now: MonoTime) {
+        match self.role.tasks_mut() {
+            Some(leader) if self.replica.cursor().is_within_command() => leader.expiry.observe_suspended(now),
+            Some(leader) => leader.expiry.observe(now),
+            None => {}
+        }
+        if let Some(stall) = self.stalls.observe(STALL_MS, now) {
+            self.clock.stalled(stall);
+            self.replica.recorder().stalled(stall.length(), now);
+            self.last_stall = Some(stall.length());
+        }
+    }
+
+    /// Returns the time of the last iteration, for events that come without one.
+    fn last_iteration(&self) -> MonoTime {
+        self.stalls.due()
+    }
+}
+
+/// Links and frames.
+impl Core {
+    /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
+    pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
+        self.peers.link_up(node, server, version, now);
+        self.compare_software();
+        // Reports may have been lost with the previous link, or with an earlier process of that server.
+        let slot = self.replica.state().read().membership().slot_of(server);
+        if let (Some(leader), Some(slot)) = (self.role.tasks_mut(), slot) {
+            leader.expiry.interrupted(slot, now);
+        }
+        self.service.linked(node, now);
+        self.log_syncs.linked(node);
+        self.findings.linked(slot);
+        self.reports.linked(node);
+        self.edited_lines.linked(node);
+        self.clock.linked();
+        self.expansion.forget(server);
+        self.link_changed(node);
+        self.snapshots.linked(node, &mut self.effects);
+        self.replicator.unreachable(node);
+        // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
+        // loss and stops.
+        self.replicator.send_heartbeats();
+        self.campaigns.linked(view!(self), now);
+    }
+
+    /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has
+    /// exited.
+    pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: MonoTime) {
+        self.peers.link_down(node, is_gone, now);
+        self.link_changed(node);
+        if is_gone && let Some(slot) = self.slot_of(node) {
+            self.findings.server_exited(slot);
+        }
+        if is_gone && self.replicator.leader() == Some(node) {
+            self.leader_is_gone(node, now);
+        }
+        // A script that has stopped this server may ask at once whether it can stop the next.
+        self.publish_service(now);
+    }
+
+    /// Repeats what may have been lost with the old link.
+    fn link_changed(&mut self, node: NodeId) {
+        if self.forwarder.link_changed(node, &mut self.replica) {
+            self.reports.restart();
+        }
+        snapshots::repeat_offer(&mut self.replicator, node);
+    }
+
+    /// Reports that a frame for `node` was dropped.
+    pub fn unreachable(&mut self, node: NodeId) {
+        self.replicator.unreachable(node);
+        // The frame may have been a snapshot offer or a report. A lost report must be resent, because the
+        // acknowledgement of a later report also covers earlier ones.
+        snapshots::repeat_offer(&mut self.replicator, node);
+        if self.replicator.leader() == Some(node) {
+            self.reports.restart();
+        }
+    }
+
+    /// Reports that a part of a frame from `node` has arrived.
+    pub fn receiving(&mut self, node: NodeId, now: MonoTime) {
+        self.peers.heard_from(node, now);
+        self.replicator.receiving(node);
+    }
+
+    /// Handles a frame from `node`.
+    ///
+    /// # Errors
+    /// The error is fatal: this server must stop.
+    pub fn frame(&mut self, node: NodeId, bytes: Bytes, now: MonoTime) -> Result<(), CoreError> {
+        self.peers.heard_from(node, now);
+        let frame = match PeerFrame::decode(bytes) {
+            Ok(frame) => frame,
+            Err(error) => {
+                self.effects.notice(CoreNotice::BadFrame { node, error });
+                return Ok(());
+            }
+        };
+        let sharing = self.settings.ensemble.sharing();
+        match frame {
+            PeerFrame::Consensus(message) => {
+                // Ignore messages whose sender or recipient does not match the link.
+                if message.from() == node && message.to() == self.peers.own() {
+                    self.consensus(message, now)?;
+                }
+            }
+            PeerFrame::Forward { term, commands, tickets } => {
+                if self.replicator.is_leader() && self.replicator.term() == term {
+                    tickets
+                        .runs(&commands)
+                        .for_each(|run| self.proposer.submit(run, self.role.tasks_mut(), now));
+                }
+                // A server that has stepped down never leads again in the same term. The sender forwards its commands
+                // again when it learns of the next leader, so the frame is dropped.
+            }
+            PeerFrame::NotLeading { .. } | PeerFrame::Obsolete => {}
+            PeerFrame::Report(report) => self.handle_report(node, report, now),
+            PeerFrame::ReportAck { number, commit } => {
+                if self.replicator.leader() == Some(node) {
+                    self.reports.handle_ack(node, number, commit, &mut self.replicator, &self.peers);
+                }
+            }
+            PeerFrame::SnapshotFailed { .. } => {
+                self.snapshots.follower_failed(node, &mut self.replicator, &self.peers)
+            }
+            PeerFrame::Diverged { index, expected } => {
+                self.agreement.check_own_digest(index, expected, &self.replica, &mut self.effects)
+            }
+            PeerFrame::NotMember { index } => self.handle_not_member(index),
+            PeerFrame::Time { wall_ms } => {
+                self.detect_stall(now);
+                self.clock.handle_report(node, wall_ms, &self.peers, now);
+            }
+            PeerFrame::Memory { is_short } => self.memory.record_report(node, is_short, now),
+            PeerFrame::Usage(reports) => sharing.meters.record_reports(node, reports, now),
+            PeerFrame::Refused(all) => sharing.meters.record_refusals(all, now),
+            PeerFrame::Watched(paths) => sharing.fan_out.set_remote(node, paths, now),
+            PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
+            PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
+            PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
+            PeerFrame::Service(frame) => {
+                self.service.handle_report(node, *frame, self.peers.own(), &self.stalls, now)
+            }
+            PeerFrame::Received { term, index } => self.accept_resumes(term, index),
+            PeerFrame::Findings(all) => self.findings.receive(all, view!(self), now),
+            PeerFrame::Disk { is_full } => self.disk_space.record_report(node, is_full, now),
+        }
         Ok(())
+    }
+
+    fn consensus(&mut self, message: PeerMessage, now: MonoTime) -> Result<(), CoreError> {
+        if let Some(round) = message.answered_round() {
+            self.clock.handle_round_answer(
+                message.from(),
+                round,
+                self.reports.last_round(),
+                &self.peers,
+                now,
+            );
+        }
+        // To any other offer, Raft replies that its log is longer, or it ignores a deposed leader. Such an offer must not replace the
+        // current leader's, or that leader would wait forever.
+        if let Some(offer) = message.snapshot()
+            && offer.index > self.applied()
+            && message.term() >= self.replicator.term()
+        {
+            self.snapshots.defer_offer(message, offer, &mut self.effects);
+            return Ok(());
+        }
+        self.step_raft(message)
+    }
+
+    /// Passes a message to Raft. One from a leader that has exited must not reinstate it.
+    fn step_raft(&mut self, message: PeerMessage) -> Result<(), CoreError> {
+        let from = message.from();
+        let is_late = self.campaigns.is_from_dead_leader(from, message.term(), view!(self));
+        self.replicator.receive(message)?;
+        // If the leader was transferring leadership, its message has made this server a candidate instead.
+        if is_late && self.replicator.leader() == Some(from) {
+            self.replicator.leader_exited();
+        }
+        Ok(())
+    }
+
+    /// Sends a frame that may be dropped to all linked servers with at least this protocol version.
+    fn broadcast(&mut self, version: u16, frame: &PeerFrame) {
+        self.effects.broadcast(self.peers.up_with(version), frame);
+    }
+
+    fn slot_of(&self, node: NodeId) -> Option<Slot> {
+        self.peers.slot_of(node, self.replica.state().read().membership())
+    }
+
+    fn server_of(&self, node: NodeId) -> Option<ServerId> {
+        self.slot_of(node).map(|slot| self.replica.state().read().membership().id_of(slot))
+    }
+}
+
+/// Elections and the leader's tasks.
+impl Core {
+    /// Whether this server has won the current term.
+    pub fn is_leader(&self) -> bool {
+        self.replicator.is_leader()
+    }
+
+    /// Shortens the startup of a new cluster: brings the next report forward, and optionally starts an election.
+    pub fn expedite_startup(&mut self, campaigns: bool, now: MonoTime) {
+        self.reports.report_progress(now);
+        if campaigns && self.replicator.leader().is_none() {
+            self.replicator.campaign();
+        }
+    }
+
+    fn leader_is_gone(&mut self, leader: NodeId, now: MonoTime) {
+        self.replicator.leader_exited();
+        self.campaigns.leader_exited(leader, view!(self), now);
+        self.campaign_if_due(now);
+    }
+
+    fn campaign_if_due(&mut self, now: MonoTime) {
+        if self.campaigns.take_due(view!(self), now) {
+            self.replicator.campaign();
+        }
+    }
+
+    fn observe_leader(&mut self, now: MonoTime) {
+        let current = Leadership { leader: self.replicator.leader(), term: self.replicator.term() };
+        if let Some(previous) = self.role.observe(current) {
+            self.leadership_changed(previous, now);
+        }
+        self.lease.set_alone(self.serves_alone(), now);
+    }
+
+    fn serves_alone(&self) -> bool {
+        self.role.is_leading() && self.replicator.is_alone() && self.expansion.is_complete()
+    }
+
+    fn leadership_changed(&mut self, previous: Leadership, now: MonoTime) {
+        let Leadership { leader, term } = self.role.leadership();
+        // Losing a leader whose process exited is expected, so the scheduled campaigns remain.
+        if leader.is_some() || term != previous.term {
+            self.campaigns.cancel();
+        }
+        if term != previous.term
+            && self.peers.links().all(|(node, _)| self.peers.supports(node, peer::FULL_GRACE_VERSION))
+        {
+            self.lease.begin_term(now);
+        }
+        self.proposer.leader_changed(self.service.least_commit_latency(&self.peers), now);
+        self.agreement.restart();
+        self.service.leader_changed(now);
+        self.reports.restart();
+        if let Some(leader) = leader {
+            self.placement.leader_known(leader, term, &self.peers, &mut self.effects, now);
+            self.forwarder.leader_known(leader, term, &mut self.replica);
+        }
+        if leader != previous.leader {
+            let server = leader.and_then(|node| self.server_of(node));
+            self.effects.notice(CoreNotice::Leader { leader, server, term });
+        }
+    }
+
+    /// Called when the first entry of this leader's term is applied.
+    fn begin_leading(&mut self, now: MonoTime) {
+        self.role.begin_leading(self.new_leader_tasks(now), now);
+        // The new tracker of expiries does not know that these clients are back.
+        self.proposer.release_resumes(now);
+        let is_starting = !self.expansion.is_complete();
+        let may_serve = self.complete_expansion(now);
+        if self.replicator.is_alone() {
+            let commands = expansion::adopt_own_lines(
+                self.replica.state().read().membership(),
+                &self.settings,
+                is_starting,
+            );
+            commands.iter().for_each(|command| self.own_command(command));
+            if may_serve {
+                self.replica.register();
+            }
+        }
+    }
+
+    /// Starts session expiry and the cleaner. Every session gets a full timeout.
+    fn new_leader_tasks(&self, now: MonoTime) -> Leader {
+        let is_standalone = self.settings.is_standalone && self.replicator.is_alone();
+        Leader::new(
+            self.replica.slot(),
+            &self.settings_to_log(),
+            self.settings.cleaner.clone(),
+            &self.settings.expiry,
+            Leases { shortest: self.lease.shortest(), is_standalone },
+            &self.replica.state().read(),
+            now,
+        )
+    }
+
+    /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
+    fn run_leader_tasks(&mut self, now: MonoTime, wall_ms: i64) {
+        let (may_expire, time) = (self.may_expire(), self.log_time(now, wall_ms));
+        let Some(leader) = self.role.tasks_mut() else { return };
+        leader.tick(self.replica.state(), self.findings.for_log(), may_expire, now, time);
+        if let Some(gap_ms) = leader.expiry.take_long_stall() {
+            self.effects.notice(CoreNotice::Stalled(gap_ms));
+        }
+        if let Some(alarm) = leader.expiry.take_alarm(now) {
+            self.effects.notice(CoreNotice::ExpiryAlarm(alarm));
+        }
+        self.proposer.collect(leader, self.replica.state(), now);
+        if !self.expansion.is_complete() && self.complete_expansion(now) {
+            self.role.restart_tasks(self.new_leader_tasks(now));
+        }
+        self.change_membership(now);
+    }
+
+    /// Proposes a command, if this server leads.
+    fn own_command(&mut self, command: &Command<'_>) {
+        if let Some(leader) = self.role.tasks_mut() {
+            leader.propose(command);
+        }
+    }
+
+    /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
+    pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
+        let members = self.service_view(now);
+        let succession = self.service.succession(&members, view!(self)).ok_or(MoveRefusal::NotLeader)?;
+        self.placement.move_leader(server, &succession, &self.settings.placement, &mut self.replicator)
+    }
+
+    /// Makes this server give up its clients and leadership, or reverses that. Returns `false`, without effect, if no other
+    /// server could take the clients.
+    pub fn set_drained(&mut self, is_drained: bool, now: MonoTime) -> bool {
+        let (members, settings) = (self.publish_service(now), &mut self.settings.placement);
+        if is_drained
+            && !settings.is_drained
+            && !self.service.has_healthy_alternative(&members, settings.slow_request)
+        {
+            return false;
+        }
+        settings.is_drained = is_drained;
+        self.publish_service(now);
+        self.send_service_report(now);
+        true
+    }
+
+    /// Transfers leadership to the best voter, before shutdown. Returns whether a transfer is in progress. Call repeatedly
+    /// until it returns `false`.
+    pub fn hand_over(&mut self) -> bool {
+        let now = self.last_iteration();
+        if !self.replicator.may_propose() {
+            return placement::longest_log(&self.replicator, &self.peers, now).is_some();
+        }
+        let Some(node) = self.service.any_successor(&self.placement, view!(self), now) else { return false };
+        self.placement.begin_stopping(now);
+        self.send_service_report(now);
+        self.replicator.transfer_leadership(node);
+        true
+    }
+
+    /// Transfers leadership if a majority commits without this server's disk, and that disk now limits the writes or
+    /// has stopped.
+    fn leave_stalled_disk(&mut self, now: MonoTime) {
+        if (self.backlog_pressure.is_sustained() || self.replicator.is_disk_stuck())
+            && self.replicator.is_disk_behind()
+            && let Some(node) = self.service.any_successor(&self.placement, view!(self), now)
+        {
+            if self.replicator.may_propose() {
+                self.placement.transfer(node, TransferReason::Disk, &mut self.replicator, now);
+            }
+            let for_ms = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
+            self.effects.notice(CoreNotice::DiskStalled { for_ms });
+        }
+    }
+
+    fn place_leader(&mut self, members: &ServiceView) {
+        self.placement.expire_transfer(members.at);
+        if let Some(is_reconfiguring) = self.role.reconfiguration_mut().map(|it| it.is_in_progress())
+            && self.peers.voters().len() > 1
+            && let Some(succession) = self.service.succession(members, view!(self))
+        {
+            self.placement.place_leader(
+                &succession,
+                is_reconfiguring,
+                &self.settings.placement,
+                &mut self.replicator,
+            );
+        }
+    }
+}
+
+/// The path of a write.
+impl Core {
+    /// Forwards this server's new commands: to its own schedule if it leads, otherwise to the leader.
+    fn forward_commands(&mut self, now: MonoTime) {
+        if !self.replica.has_new_commands() {
+            return;
+        }
+        if self.replicator.is_leader() {
+            while let Some(run) = self.replica.next_to_forward(usize::MAX) {
+                self.proposer.submit(run, self.role.tasks_mut(), now);
+            }
+        } else if self.role.leader().is_some() {
+            self.forwarder.send(&mut self.replica, self.settings.queue_bytes, &self.peers, &mut self.effects);
+        }
+    }
+
+    fn propose(&mut self, now: MonoTime, wall_ms: i64) {
+        self.proposer.release_writes(view!(self), now);
+        if self.proposer.take_due(&self.replicator, &self.rounds, now) {
+            let stamp = self.log_time(now, wall_ms);
+            let witnessed_ms = self.clock.stamp_entry(stamp, self.replica.state(), &self.peers, now);
+            self.bound_counters();
+            self.proposer.propose(&mut self.replicator, stamp.time_ms, witnessed_ms);
+        }
+    }
+
+    fn log_time(&mut self, now: MonoTime, wall_ms: i64) -> Moment {
+        self.clock.log_time(now, wall_ms, &self.peers, &mut self.effects)
+    }
+
+    /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the
+    /// wait for more commands is timed in whole milliseconds.
+    pub fn set_timing(&mut self, now_us: u64, write_us: u64) {
+        self.proposer.set_timing(now_us, write_us);
+    }
+
+    /// Returns the time in microseconds at which collected commands stop waiting for more.
+    /// [`next_deadline`](Self::next_deadline) includes it, rounded up.
+    pub fn proposal_deadline_us(&self) -> Option<u64> {
+        self.proposer.holds_until_us()
+    }
+
+    /// Distributes one round of Raft's output.
+    fn perform(&mut self, output: Output, now: MonoTime) {
+        let needs_disk = output.needs_disk();
+        let Output { number, messages, install, append: entries, hard_state, must_sync, .. } = output;
+        for message in messages {
+            self.log_syncs.sending(&message);
+            if !message.is_receipt() || self.peers.supports(message.to(), peer::RECEIPTS_VERSION) {
+                self.effects.send(message.to(), &PeerFrame::Consensus(message));
+            }
+        }
+        if let Some((index, _)) = install {
+            self.begin_install(index, number);
+        }
+        let encode = |message: PeerMessage| (message.to(), PeerFrame::Consensus(message).encode());
+        let then_send: Vec<(NodeId, Bytes)> = output.persisted_messages.into_iter().map(encode).collect();
+        if needs_disk || (!then_send.is_empty() && !self.rounds.are_durable()) {
+            self.rounds.sent(number, self.replicator.last().0, now);
+            self.service.submitted(&entries, now);
+            let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
+            self.effects.push(CoreEffect::Persist(persist));
+        } else {
+            assert!(
+                then_send.is_empty() || self.rounds.are_durable(),
+                "invariant 1: acknowledgements wait until all earlier rounds are durable"
+            );
+            for (node, frame) in then_send {
+                self.effects.send_encoded(node, frame);
+            }
+            if self.rounds.skipped(number) {
+                self.replicator.persisted(number);
+            }
+        }
+        for (number, commit) in output.confirmed {
+            self.reports.confirmed(
+                number,
+                commit,
+                self.role.tasks_mut(),
+                &mut self.replicator,
+                &mut self.effects,
+            );
+        }
+        self.committed.extend(output.committed);
+    }
+
+    /// Marks round `number` and all earlier rounds as durable.
+    pub fn persisted(&mut self, number: u64) {
+        let durable = self.rounds.persisted(number);
+        self.service.persisted();
+        if let Some((index, state)) = self.snapshots.take_durable(durable) {
+            self.finish_install(index, *state);
+        }
+        self.replicator.persisted(durable);
+    }
+
+    /// Applies committed entries until the budget is used up.
+    fn apply(
+        &mut self,
+        budget: &mut ApplyBudget,
+        between_steps: BetweenSteps<'_>,
+        now: MonoTime,
+    ) -> Result<(), CoreError> {
+        let was_node = self.peers.has_own_node();
+        let mut last_term = None;
+        while budget.slices > 0
+            && let Some(entry) = self.committed.front()
+        {
+            let (term, index) = (entry.term, entry.index);
+            assert!(index <= self.replicator.committed(), "invariant 1: only committed entries are applied");
+            match entry.kind {
+                EntryKind::Normal => {
+                    let is_complete =
+                        self.replica.apply(entry, budget, between_steps, self.role.tasks_mut(), now);
+                    if !is_complete.map_err(|error| CoreError::Entry { index, error })? {
+                        break;
+                    }
+                    if self.role.has_won(term) {
+                        self.proposer.applied(entry, now);
+                    }
+                }
+                EntryKind::Membership => {
+                    let change = self.replicator.apply_membership(entry);
+                    let change = change.map_err(|error| CoreError::Membership { index, error })?;
+                    self.replica.apply_membership(entry, &change);
+                    self.membership_applied();
+                }
+            }
+            self.committed.complete();
+            last_term = Some(term);
+        }
+        let Some(term) = last_term else { return Ok(()) };
+        self.service.applied();
+        self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
+        self.replicator.applied(self.applied());
+        if self.replicator.is_behind() {
+            self.reports.report_progress(now);
+        }
+        self.check_own_membership(was_node);
+        if self.replicator.is_leader() && !self.role.is_leading() && term == self.replicator.term() {
+            self.begin_leading(now);
+        }
+        Ok(())
+    }
+
+    /// Last entry applied.
+    pub fn applied(&self) -> LogIndex {
+        self.committed.applied()
+    }
+
+    /// Returns the last entry that the local disk is known to have. Later ones there may still be overwritten.
+    pub fn durable(&self) -> LogIndex {
+        self.replicator.durable()
+    }
+
+    /// Whether every round is durable.
+    pub fn is_durable(&self) -> bool {
+        self.rounds.are_durable()
+    }
+
+    /// Whether every round is durable and no command of this server's clients is pending.
+    pub fn is_settled(&self) -> bool {
+        self.rounds.are_durable() && self.replica.is_settled()
     }
 
     /// Whether committed entries wait to be applied.
     pub fn has_backlog(&self) -> bool {
-        !self.committed.is_empty()
+        self.committed.waiting() > 0
     }
 
     /// Whether a command is partially applied, and no snapshot installation has abandoned it. Some readers wait for its end, so the
@@ -770,39 +918,543 @@ impl Core {
     pub fn will_resume_command(&self) -> bool {
         self.replica.cursor().is_within_command() && self.has_backlog()
     }
+}
 
-    /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
-    pub fn next_deadline(&self) -> Option<MonoTime> {
-        let leader = self.leader.as_ref().filter(|_| self.may_expire()).and_then(Leader::next_deadline);
-        let backlog = (!self.committed.is_empty()).then_some(MonoTime::ZERO);
-        let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
-        let proposal = self.proposal_deadline_us().map(|at| MonoTime(at.div_ceil(1_000)));
-        let observation = self.leader.as_ref().and_then(|leader| leader.expiry.next_observation());
-        let others =
-            [self.contact.next_deadline(), self.replica.next_deadline(), self.schedule.next_deadline()];
-        let pace = self
-            .rounds
-            .next_overtake()
-            .filter(|_| self.replicator.is_disk_behind() && !self.batch.is_empty());
-        [leader, observation, campaign, backlog, proposal, pace].into_iter().chain(others).flatten().min()
+/// Snapshots and lagging followers.
+impl Core {
+    /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
+    /// request.
+    pub fn request_snapshot(&mut self) {
+        self.snapshots.request();
     }
 
-    /// Sets the monotonic time and the duration of the last write to the log, both in microseconds. Without them, the
-    /// wait for more commands is timed in whole milliseconds.
-    pub fn set_timing(&mut self, now_us: u64, write_us: u64) {
-        self.group_commit.set_time(now_us);
-        self.group_commit.set_write_time(write_us);
+    /// Whether a follower needs a snapshot that is not written yet.
+    pub fn is_snapshot_awaited(&self) -> bool {
+        self.replicator.wanted_snapshot().is_some()
     }
 
-    /// Returns the time in microseconds at which collected commands stop waiting for more.
-    /// [`next_deadline`](Self::next_deadline) includes it, rounded up.
-    pub fn proposal_deadline_us(&self) -> Option<u64> {
-        self.group_commit.holds_until()
+    /// The caller must begin to walk the state before anything else is applied.
+    fn start_snapshot_if_due(&mut self, now: MonoTime) {
+        let is_wanted = self.replicator.wanted_snapshot().is_some_and(|wanted| self.applied() >= wanted);
+        let is_ahead_of_log = self.applied() > self.replicator.durable();
+        let conditions = snapshots::Conditions {
+            is_due: is_wanted || self.replica.snapshot_due(),
+            is_within_entry: self.replica.cursor().is_within_entry(),
+            is_ahead_of_log,
+        };
+        if self.snapshots.start_if_due(conditions, now) {
+            self.replica.set_snapshot_running(true);
+            self.replica.snapshot_taken();
+            let (state, membership) = (self.replica.state().read(), self.peers.nodes().clone());
+            let (term, index) = (state.applied_term(), state.applied_index());
+            assert!(index == self.applied(), "invariant 16: a snapshot starts between two entries");
+            self.effects.push(CoreEffect::WriteSnapshot { term, index, membership, is_ahead_of_log });
+        }
     }
 
-    /// Takes the effects that the server must perform, in order.
-    pub fn take_effects(&mut self) -> Vec<CoreEffect> {
-        std::mem::take(&mut self.effects)
+    /// Reports that a snapshot is durable and can be offered to other servers.
+    pub fn snapshot_written(&mut self, offer: SnapshotOffer) {
+        self.snapshots.end_writing(true);
+        self.replica.set_snapshot_running(false);
+        self.replicator.offer_snapshot(offer);
+    }
+
+    /// Reports that the last snapshot could not be written.
+    pub fn snapshot_failed(&mut self) {
+        self.snapshots.end_writing(false);
+        self.replica.set_snapshot_running(false);
+    }
+
+    /// Accepts the state of an offered snapshot that has been fetched and made durable.
+    ///
+    /// # Errors
+    /// The error is fatal: this server must stop.
+    pub fn snapshot_fetched(&mut self, index: LogIndex, state: Box<State>) -> Result<(), CoreError> {
+        if let Some(offer) = self.snapshots.end_fetch(index) {
+            self.step_raft(offer)?;
+            // The leader may have been deposed meanwhile, or the log may have passed the snapshot.
+            if self.replicator.has_accepted_snapshot(index) {
+                self.snapshots.accept(index, state);
+                return Ok(());
+            }
+        }
+        self.effects.push(CoreEffect::Discard(state));
+        Ok(())
+    }
+
+    /// Reports that the snapshot could not be fetched or is corrupt.
+    pub fn fetch_failed(&mut self, index: LogIndex) {
+        self.snapshots.fetch_failed(index, &mut self.effects);
+    }
+
+    fn begin_install(&mut self, index: LogIndex, round: u64) {
+        self.snapshots.persist_in(round, index);
+        self.replica.begin_install();
+        self.committed.discard();
+        self.reports.restart();
+        self.nodes_changed();
+        self.compare_software();
+    }
+
+    fn finish_install(&mut self, index: LogIndex, state: State) {
+        self.committed.skip_to(index);
+        let old = self.replica.install(state);
+        self.clock.applied(&self.replica.state().read(), false, self.last_iteration());
+        self.agreement.state_replaced();
+        self.effects.push(CoreEffect::Discard(Box::new(old)));
+        self.effects.notice(CoreNotice::Installed { index });
+    }
+
+    fn measure_state(&mut self) {
+        self.replicator.set_state_bytes(snapshots::estimated_bytes(&self.replica.state().read()));
+    }
+
+    /// Takes the reads of the log that the server must perform on another thread. Call this after advancing.
+    pub fn take_log_reads(&mut self) -> Vec<LogRead> {
+        self.replicator.take_log_reads()
+    }
+
+    /// Completes a read of the log.
+    pub fn log_read(&mut self, read: LogRead, outcome: LogReadOutcome) {
+        self.replicator.log_read(read, outcome);
+    }
+
+    /// Returns the index after which lagging followers need the log on disk, if any do.
+    pub fn log_needed_after(&self) -> Option<LogIndex> {
+        self.replicator.log_needed_after()
+    }
+}
+
+/// Sessions and the lease.
+impl Core {
+    /// Whether sessions can be opened here.
+    pub fn is_serving(&self) -> bool {
+        self.replica.is_registered() && self.expansion.is_complete() && !self.agreement.has_diverged()
+    }
+
+    /// Kills a session on an operator's request. Returns `false`, without effect, if this server is not the leader.
+    pub fn kill(&mut self, session: SessionId, now: MonoTime, wall_ms: i64) -> bool {
+        self.detect_stall(now);
+        let wall_ms = self.log_time(now, wall_ms).time_ms;
+        let Some(leader) = self.role.tasks_mut() else { return false };
+        leader.kill(session, now, wall_ms);
+        true
+    }
+
+    /// Returns the expiry deadline of each session. Empty unless this server leads.
+    pub fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
+        self.role.tasks().map_or_else(Vec::new, |leader| leader.expiry.deadlines(now))
+    }
+
+    /// Whether an expiry may be decided now. No client can renew its session during an expansion.
+    fn may_expire(&self) -> bool {
+        self.expansion.is_complete() && self.proposer.takes_expiries(&self.replicator, &self.rounds)
+    }
+
+    /// Sends the next report, or starts the next round, in this iteration if it is due before `wake_up`. It then shares
+    /// a wake-up with the ticks, and on the leader a packet with the heartbeats.
+    pub fn report_before(&mut self, wake_up: MonoTime, now: MonoTime) {
+        self.reports.report_before(wake_up, now);
+    }
+
+    /// Sends reports, starts confirmation rounds, and releases barriers.
+    fn drive_reports(&mut self, now: MonoTime) {
+        let applied = self.applied();
+        if self.replicator.is_leader() {
+            self.reports.drive_confirmations(
+                self.role.tasks_mut(),
+                &mut self.replicator,
+                &mut self.replica,
+                now,
+            );
+            if !self.replica.is_registered() && self.serves_alone() {
+                self.replica.register();
+            }
+        } else {
+            let view = view!(self);
+            self.reports.report(applied, &mut self.agreement, view, &mut self.effects, now);
+        }
+        while let Some(at) = self.reports.take_contact(applied, &mut self.replica) {
+            self.renew_lease(at, now);
+        }
+        if self.replica.cursor().is_within_command() && self.is_serving() && !self.is_removed {
+            self.extend_lease();
+        }
+    }
+
+    /// Handles a contact with a majority whose commit index is applied.
+    fn renew_lease(&mut self, at: MonoTime, now: MonoTime) {
+        // A leader completes an expansion among its own tasks.
+        let may_serve =
+            if self.role.is_leading() { self.expansion.is_complete() } else { self.complete_expansion(now) };
+        if !may_serve {
+            return;
+        }
+        if !self.agreement.has_diverged() && !self.is_removed {
+            if self.replica.is_registered() {
+                self.service.confirmed(now.since(at));
+            } else {
+                self.service.report_soon();
+            }
+            self.lease.renew(at);
+        }
+        // Everything logged before this server joined is applied, so its earlier boot numbers are known.
+        self.replica.register();
+    }
+
+    /// Extends the lease to the newest contact that waits only for the apply (invariant 8f).
+    fn extend_lease(&self) {
+        let committed = self.replicator.committed();
+        if let Some(at) = self.reports.unapplied_contact(committed)
+            && at > self.lease.extended()
+            && let Some(unapplied) = self.replicator.entries(self.applied(), committed)
+        {
+            let excluded = ends_and_attaches(&unapplied, self.replica.cursor().commands_applied());
+            self.lease.extend(at, excluded.map(|(session, _)| session));
+        }
+    }
+
+    fn handle_report(&mut self, node: NodeId, report: Report, now: MonoTime) {
+        // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
+        // count as silence of the reported sessions.
+        self.detect_stall(now);
+        let is_node = self.peers.has_node(node);
+        let Some(server) = self.slot_of(node).filter(|_| is_node) else {
+            // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
+            // log.
+            if !is_node
+                && self.peers.supports(node, peer::NOT_MEMBER_VERSION)
+                && report.applied < self.applied()
+            {
+                self.effects.send(node, &PeerFrame::NotMember { index: self.applied() });
+            }
+            // If the sender is added again, the acknowledgement of a later report also covers this one.
+            if let Some(leader) = self.role.tasks_mut() {
+                leader.expiry.touch_all(report.touches, now);
+            }
+            return;
+        };
+        self.replicator.has_applied(node, report.applied);
+        if let Some((index, digest)) = report.checkpoint {
+            self.agreement.compare(node, index, digest, &self.replica, &self.peers, &mut self.effects);
+        }
+        let view = view!(self);
+        // Ignore activity until the first entry of the term is applied. All sessions count as heard then.
+        if let Some(leader) = self.role.tasks_mut() {
+            self.reports.receive(node, server, report, leader, view, &mut self.effects, now);
+        }
+    }
+
+    fn accept_resumes(&mut self, term: Term, index: LogIndex) {
+        slow_commits::accept_resumes(
+            term,
+            index,
+            &mut self.replica,
+            &self.replicator,
+            self.committed.applied(),
+        );
+    }
+}
+
+/// Members and their releases.
+impl Core {
+    /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
+    /// or as the replacement for its own old disk.
+    pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
+        self.peers.announce_uninitialized(server, node, now);
+        self.expansion.forget(server);
+        let Some(reconfiguration) = self.role.reconfiguration_mut() else { return };
+        let command = reconfiguration.replacement(
+            server,
+            node,
+            self.replica.state().read().membership(),
+            &self.peers,
+            now,
+        );
+        command.iter().for_each(|command| self.own_command(command));
+    }
+
+    /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
+    /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
+    pub fn unauthenticated_peer(&mut self, server: ServerId, now: MonoTime) {
+        self.peers.announce_unauthenticated(server, now);
+    }
+
+    /// Records the announcement of an authenticated server that has never been a member.
+    pub fn prospective_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
+        self.peers.announce_prospective(server, node, now);
+    }
+
+    /// Announces that this server has never been a member. The announcement expires, so repeat it until it is one.
+    pub fn announce_prospective(&mut self, server: ServerId) {
+        self.broadcast(peer::LINES_VERSION, &PeerFrame::Prospective(server));
+    }
+
+    /// Announces that this server was restarted with edited lines. The announcement expires, so repeat it until the
+    /// membership has them.
+    pub fn announce_edited_lines(&mut self, lines: &ServerLines, now: MonoTime) {
+        self.edited_lines.record(self.peers.own(), lines.clone(), now);
+        self.broadcast(peer::LINES_VERSION, &PeerFrame::EditedLines(lines.clone()));
+    }
+
+    /// Whether another voter announces these lines of the server `own` as its edit, and the membership has not followed. The lines
+    /// then count although they were not edited here: the edit may undo one that never reached this server.
+    pub fn is_edit_of_another_voter(&self, own: ServerId, lines: &ServerLines, now: MonoTime) -> bool {
+        self.edited_lines.is_shared(own, lines, self.replica.state().read().membership(), now)
+    }
+
+    fn change_membership(&mut self, now: MonoTime) {
+        let Some(reconfiguration) = self.role.reconfiguration_mut() else { return };
+        if !reconfiguration.take_due(self.committed.applied(), now) {
+            return;
+        }
+        let state = self.replica.state().read();
+        let inputs = reconfiguration::Inputs {
+            settings: &self.settings,
+            logged: state.settings(),
+            members: state.membership(),
+            peers: &self.peers,
+            expansion: &self.expansion,
+            last: self.replicator.last().0,
+            matched: self.replicator.progress().iter().map(|peer| (peer.node, peer.matched)).collect(),
+            now,
+        };
+        let actions = reconfiguration.check(&inputs, &mut self.edited_lines);
+        drop(state);
+        actions.into_iter().for_each(|action| self.reconfigure(action, now));
+    }
+
+    fn reconfigure(&mut self, action: Action, now: MonoTime) {
+        match action {
+            Action::Propose(command) => self.own_command(&command),
+            // A transfer of leadership is in progress.
+            _ if !self.replicator.may_propose() => {}
+            Action::Change(entry) => {
+                let last = self.replicator.last().0;
+                if let Some(reconfiguration) = self.role.reconfiguration_mut()
+                    && self.replicator.propose_membership(&entry).is_ok()
+                {
+                    reconfiguration.proposed(last, now);
+                }
+            }
+            Action::TransferTo(node) => self.replicator.transfer_leadership(node),
+            Action::TransferToListed(lines) => {
+                let members = self.service_view(now);
+                if let Some(succession) = self.service.succession(&members, view!(self)) {
+                    self.placement.transfer_to_listed(&lines, &succession, &mut self.replicator, now);
+                }
+            }
+        }
+    }
+
+    fn membership_applied(&mut self) {
+        self.nodes_changed();
+        self.compare_software();
+        self.service.report_soon();
+        self.role.mark_tasks_due();
+        self.effects.notice(CoreNotice::Nodes(self.peers.nodes().clone()));
+    }
+
+    fn nodes_changed(&mut self) {
+        self.peers.set_nodes(self.replicator.membership());
+        self.publish_own_membership();
+    }
+
+    /// During an expansion the data may not be the ensemble's, so it is not served read-only either.
+    fn publish_own_membership(&self) {
+        self.lease.set_node(self.peers.has_own_node() && self.expansion.obstacle().is_none());
+    }
+
+    /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
+    /// ignored unless `index` is beyond the local membership, because this server may have been added since.
+    pub fn handle_not_member(&mut self, index: LogIndex) {
+        // The membership of a snapshot takes effect before its installation completes.
+        let known = self.snapshots.accepted().unwrap_or(self.applied());
+        // A removed server keeps sending reports, and receives this notice each time.
+        if index > known && self.peers.has_own_node() && !self.is_removed {
+            self.leave_ensemble();
+        }
+    }
+
+    /// Detects whether the entries just applied have removed or added this server.
+    fn check_own_membership(&mut self, was_node: bool) {
+        if self.peers.has_own_node() {
+            self.is_removed = false;
+        } else if was_node {
+            self.leave_ensemble();
+        }
+    }
+
+    fn leave_ensemble(&mut self) {
+        if !std::mem::replace(&mut self.is_removed, true) {
+            self.effects.notice(CoreNotice::Removed);
+        }
+        // The clients must find another server.
+        self.lease.end();
+        self.reports.restart();
+    }
+
+    /// Handles the refusal of a server of another cluster. One without a leader does not stop a server that already serves.
+    pub fn peer_in_other_cluster(&mut self, server: ServerId, has_leader: bool, now: MonoTime) {
+        if !self.expansion.is_complete() || has_leader && self.replicator.is_alone() {
+            self.record_conflict(server, Conflict::OtherCluster, now);
+        }
+    }
+
+    /// Records that the process at the address of `server` belongs to no cluster.
+    pub fn peer_without_cluster(&mut self, server: ServerId) {
+        self.expansion.forget(server);
+    }
+
+    /// Stops serving, if the conflict applies.
+    pub fn record_conflict(&mut self, server: ServerId, conflict: Conflict, now: MonoTime) {
+        let state = self.replica.state();
+        if !expansion::yields_to(server, conflict, state.read().membership(), &self.settings, &self.peers) {
+            return;
+        }
+        if self.expansion.is_complete() {
+            self.lease.end();
+        }
+        self.expansion.record_conflict(server, conflict);
+        self.observe_expansion(now);
+    }
+
+    /// Returns the conflicts, which the caller must store and [record](Self::record_conflict) again after a restart.
+    pub fn conflicts(&self) -> &Conflicts {
+        self.expansion.conflicts()
+    }
+
+    /// Returns whether this server may serve. The state must have everything that was committed before the server started.
+    fn complete_expansion(&mut self, now: MonoTime) -> bool {
+        self.observe_expansion(now);
+        self.expansion.try_complete()
+    }
+
+    fn observe_expansion(&mut self, now: MonoTime) {
+        if !self.expansion.is_complete() {
+            let (state, is_alone) = (self.replica.state().read(), self.replicator.is_alone());
+            self.expansion.observe(state.membership(), &self.settings, &self.peers, is_alone, now);
+            self.publish_own_membership();
+        }
+    }
+
+    /// Publishes to the frontends the oldest protocol version of the members, and raises the feature
+    /// level if all servers support a higher one.
+    fn compare_software(&mut self) {
+        self.settings.ensemble.set_oldest_version(self.peers.oldest_version());
+        let settings = self.settings_to_log();
+        if self.replica.state().read().settings().feature_level < settings.feature_level {
+            self.own_command(&Command::Configure(settings));
+        }
+    }
+
+    /// Raises the feature level ahead of the commands that are about to be proposed, if they may wrap a counter.
+    fn bound_counters(&mut self) {
+        if feature_level::must_bound_counters(&self.replica.state().read(), self.proposer.batch()) {
+            let settings = self.settings_to_log();
+            if settings.has_bounded_counters() {
+                self.proposer.prepend(&Command::Configure(settings));
+            }
+        }
+    }
+
+    fn settings_to_log(&self) -> Settings {
+        let state = self.replica.state().read();
+        feature_level::settings_to_log(&self.settings, &self.peers, &state, self.proposer.batch())
+    }
+}
+
+/// Resources and monitoring.
+impl Core {
+    /// Records whether this server lacks memory for a larger tree, and reports it to the other servers. Call on every
+    /// tick.
+    pub fn update_memory_shortage(&mut self, is_short: bool, now: MonoTime) {
+        if self.memory.should_report(is_short, now) {
+            self.broadcast(peer::MEMORY_REPORT_VERSION, &PeerFrame::Memory { is_short });
+        }
+        self.memory.expire_reports(now);
+    }
+
+    /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if
+    /// one is killed, its clients move to another server and the quorum is unaffected.
+    pub fn short_of_memory(&self) -> Option<ServerId> {
+        self.server_of(self.memory.any_of(self.peers.voters())?)
+    }
+
+    /// Sets the memory, in bytes, for the old znodes that a running snapshot keeps. Beyond it, writes of this server's clients wait.
+    pub fn set_stash_budget(&mut self, bytes: u64) {
+        self.replica.set_stash_budget(bytes);
+    }
+
+    /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
+    /// Returns the new draining state if it has changed.
+    pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
+        self.replicator.set_out_of_space(is_full);
+        let is_backlog_full = self.backlog_pressure.is_present();
+        let is_draining =
+            self.disk_space.update(is_full, is_backlog_full, &self.peers, &mut self.effects, now);
+        self.lease.set_out_of_space(is_draining).then_some(is_draining)
+    }
+
+    pub fn space_elsewhere(&self) -> SpaceElsewhere {
+        self.disk_space.elsewhere()
+    }
+
+    /// Returns another voter that is out of disk space, if the voters with space do not form a quorum. Writes must then
+    /// be refused.
+    pub fn full_voter_in_quorum(&self) -> Option<ServerId> {
+        self.server_of(self.disk_space.full_voter_in_quorum()?)
+    }
+
+    /// Reports the use of tenants, and on the leader the sessions that were slowed, to all servers.
+    fn share_load(&mut self, now: MonoTime) {
+        let (usage, refused) = self.settings.ensemble.sharing().meters.take_reports(now);
+        if !usage.is_empty() {
+            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Usage(usage));
+        }
+        if !refused.is_empty() {
+            self.broadcast(peer::REFUSALS_VERSION, &PeerFrame::Refused(refused));
+        }
+        let waits = self.proposer.take_waits(now);
+        if !waits.is_empty() {
+            self.replica.publish_waits(&waits);
+            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Waits(waits));
+        }
+    }
+
+    fn measure_service(&mut self, now: MonoTime) {
+        let is_new_interval = self.service.tick(view!(self), now);
+        if is_new_interval {
+            self.service.close_interval(self.reports.heard_through(now), view!(self), now);
+            let members = self.publish_service(now);
+            self.place_leader(&members);
+        } else if self.service.poll_change(view!(self), now) {
+            self.publish_service(now);
+        }
+        if is_new_interval || self.service.is_report_due(now) {
+            self.send_service_report(now);
+        }
+    }
+
+    fn service_view(&self, now: MonoTime) -> ServiceView {
+        self.service.service_view(&self.placement, view!(self), now)
+    }
+
+    fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
+        let members = Arc::new(self.service.observe_members(&self.placement, view!(self), now));
+        let CoreSettings { placement: settings, ensemble, .. } = &self.settings;
+        // A drained server serves again while no other does. After a start, it first waits for their reports.
+        let has_alternative = members.alternatives().next().is_some();
+        self.lease
+            .set_drained(settings.is_drained && self.placement.may_rely_on_others(has_alternative, now));
+        let fault = members.degradation(settings.slow_request, ensemble.degradation().is_some());
+        ensemble.set_degradation(self.lease.is_drained().then_some(Degradation::General).or(fault));
+        ensemble.set_service(members.clone());
+        members
+    }
+
+    fn send_service_report(&mut self, now: MonoTime) {
+        self.service.send_report(&self.stalls, &self.placement, view!(self), &mut self.effects, now);
     }
 
     /// Takes the length of the last stall of more than half a second.
@@ -818,299 +1470,41 @@ impl Core {
     /// Returns this server's status.
     pub fn status(&self) -> CoreStatus {
         CoreStatus {
-            node: self.replicator.node_id(),
+            node: self.peers.own(),
             is_leader: self.replicator.is_leader(),
             leader: self.replicator.leader(),
             term: self.replicator.term(),
             committed: self.replicator.committed(),
             applied: self.applied(),
-            durable: self.applied.min(self.replicator.durable()),
+            durable: self.applied().min(self.replicator.durable()),
             durable_zxid: self.applied_zxids.durable(),
             last: self.replicator.last().0,
-            membership: self.membership.clone(),
-            peers: self.steady_progress(),
+            membership: self.peers.nodes().clone(),
+            peers: self.service.steady_progress(view!(self)),
             pending: self.replica.pending(),
-            serving: self.replica.is_registered() && self.expansion.is_complete,
+            serving: self.replica.is_registered() && self.expansion.is_complete(),
             contact: self.lease.contact(),
             slowness: self.replicator.election_tick(),
-            stalled_ms: self.leader.as_ref().map_or(self.status.stalled_ms, |l| l.expiry.stalled_ms()),
-            expiry: self.leader.as_ref().map_or_else(ExpiryStatus::default, |l| l.expiry.status()),
-            leading_since: self.leader.as_ref().map(|_| self.reconfiguring.since),
-            proposals: self.batch.proposals(),
+            diverged: self.agreement.has_diverged(),
+            removed: self.is_removed,
+            expansion: self.expansion.obstacle().cloned(),
+            leader_changes: self.role.leader_changes(),
+            forwarded_again: self.forwarder.repetitions(),
+            stalled_ms: self.role.stalled_ms(),
+            expiry: self.role.tasks().map(|leader| leader.expiry.status()).unwrap_or_default(),
+            leading_since: self.role.leading_since(),
+            proposals: self.proposer.batch().proposals(),
+            commits: self.proposer.commits(),
+            log_syncs: self.log_syncs.count(),
             remote_resumes: self.replica.remote_resumes,
-            ..self.status.clone()
         }
     }
 
     /// Sets the statistics of proposals, commits, syncs and resumed sessions to zero.
     pub fn reset_proposals(&mut self) {
-        self.status.commits = 0;
-        self.status.log_syncs = 0;
+        self.proposer.reset_statistics();
+        self.log_syncs.reset_count();
         self.replica.remote_resumes = 0;
-        self.batch.reset_proposals();
-    }
-
-    /// Whether sessions can be opened here.
-    pub fn is_serving(&self) -> bool {
-        self.replica.is_registered() && self.expansion.is_complete && !self.status.diverged
-    }
-
-    /// Returns the expiry deadline of each session. Empty unless this server leads.
-    pub fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
-        self.leader.as_ref().map_or_else(Vec::new, |leader| leader.expiry.deadlines(now))
-    }
-
-    /// Whether this server leads.
-    pub fn is_leader(&self) -> bool {
-        self.replicator.is_leader()
-    }
-
-    /// Last entry applied.
-    pub fn applied(&self) -> LogIndex {
-        self.applied
-    }
-
-    /// Records an iteration, and passes on a stall before it. Call this before anything is applied or decided.
-    fn detect_stall(&mut self, now: MonoTime) {
-        match &mut self.leader {
-            Some(leader) if self.replica.cursor().is_within_command() => leader.expiry.observe_suspended(now),
-            Some(leader) => leader.expiry.observe(now),
-            None => {}
-        }
-        if let Some(stall) = self.stalls.observe(STALL_MS, now) {
-            self.clock.stalled(stall);
-            self.replica.recorder().stalled(stall.length(), now);
-            self.last_stall = Some(stall.length());
-        }
-    }
-
-    /// Returns the protocol version of the last link to `node`, or 0.
-    fn peer_version(&self, node: NodeId) -> u16 {
-        self.links.get(&node).map_or(0, |link| link.version)
-    }
-
-    fn send(&mut self, node: NodeId, frame: &PeerFrame, must_deliver: bool) {
-        self.effects.push(CoreEffect::Send { node, frame: frame.encode(), must_deliver });
-    }
-
-    /// Sends a frame that may be dropped to all linked servers with at least this protocol version.
-    fn broadcast(&mut self, version: u16, frame: &PeerFrame) {
-        let frame = frame.encode();
-        for (&node, _) in self.links.iter().filter(|(_, link)| link.up && link.version >= version) {
-            self.effects.push(CoreEffect::Send { node, frame: frame.clone(), must_deliver: false });
-        }
-    }
-
-    /// Handles a change of leader, of term, or of the link to the leader.
-    fn observe_leader(&mut self, now: MonoTime) {
-        let known = (self.replicator.leader(), self.replicator.term());
-        if known != self.known {
-            let had = std::mem::replace(&mut self.known, known);
-            if self.leader.is_some() || had.0 == Some(self.replicator.node_id()) {
-                self.step_down();
-            }
-            // Losing a leader whose process exited is expected, so the scheduled campaigns remain. A new leader or term
-            // cancels them.
-            if known.0.is_some() || known.1 != had.1 {
-                self.campaigns = None;
-            }
-            if known.1 != had.1
-                && self.links.values().all(|link| link.version >= crate::peer::FULL_GRACE_VERSION)
-            {
-                self.lease.begin_term(now);
-            }
-            // Other servers forward their commands again when they learn of the change.
-            self.batch.clear();
-            self.commit_timer = Default::default();
-            (self.schedule, self.applied_commands) =
-                (LogSchedule::with_latency(self.least_commit_latency(), now), 0);
-            self.agreement.restart();
-            self.service.leader_changed(now);
-            if let (Some(leader), term) = known {
-                self.finish_transfer(leader, term, now);
-                self.note_failed_leader(leader, now);
-            }
-            self.contact.restart();
-            // A leader that was only silent for a while has lost nothing.
-            if let (Some(leader), term) = known
-                && self.forwarded_to.replace((leader, term)) != Some((leader, term))
-            {
-                self.forward_again();
-            }
-            if known.0 != had.0 {
-                self.status.leader_changes += u64::from(known.0.is_some());
-                let slot = known.0.and_then(|node| self.slot_of(node));
-                let server = slot.map(|slot| self.replica.state().read().membership().id_of(slot));
-                let news = CoreNotice::Leader { leader: known.0, server, term: known.1 };
-                self.effects.push(CoreEffect::Notice(news));
-            }
-        }
-        // A server counts as alone only after the first entry of its term is applied. Until then the log may be ahead
-        // of the state.
-        let is_alone = self.replicator.is_alone() && self.leader.is_some();
-        self.lease.set_alone(is_alone && self.expansion.is_complete, now);
-        self.can_forward = self.replicator.is_leader()
-            || known.0.is_some_and(|leader| self.links.get(&leader).is_some_and(|link| link.up));
-    }
-
-    fn forward_again(&mut self) {
-        if !self.replica.is_settled() {
-            self.status.forwarded_again += 1;
-        }
-        self.replica.forward_again();
-        self.contact.restart();
-    }
-
-    /// Whether Raft and the disk can accept another entry now.
-    fn may_propose(&self) -> bool {
-        self.replicator.may_propose()
-            && (self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT || self.commit_timer.must_propose)
-            && !self.is_held_by_own_disk()
-    }
-
-    /// Whether this server is as far ahead of its disk as it may be.
-    fn is_held_by_own_disk(&self) -> bool {
-        self.replicator.is_backlog_full() && self.replicator.is_disk_behind()
-    }
-
-    fn propose(&mut self, now: MonoTime, wall_ms: i64) {
-        self.group_commit.set_time(now.get() * 1_000);
-        let is_due = self.group_commit.is_due(self.rounds.in_flight(), &self.batch);
-        let may_propose = !self.batch.is_empty() && self.may_propose();
-        let is_forced = std::mem::take(&mut self.commit_timer.must_propose);
-        if !may_propose || !(is_due || is_forced) {
-            return;
-        }
-        let stamp = self.log_time(now, wall_ms);
-        let witnessed_ms = self.stamped(stamp, now);
-        self.bound_counters();
-        let entries = self.batch.take(MAX_PROPOSAL_BYTES, stamp.time_ms, witnessed_ms);
-        self.group_commit.proposed(&self.batch);
-        match self.replicator.propose(entries) {
-            // No bookkeeping is needed: at apply time, a command's key identifies the waiting client.
-            Ok(_) => {}
-            Err(ProposeError::NotLeader | ProposeError::Dropped) => {
-                unreachable!("a leader that is not handing over, and sets no limit, takes proposals")
-            }
-        }
-    }
-
-    fn perform(&mut self, output: Output, now: MonoTime) {
-        let needs_disk = output.needs_disk();
-        let Output { number, messages, install, append, hard_state, must_sync, .. } = output;
-        for message in messages {
-            self.note_snapshot_offer(&message);
-            if !message.is_receipt() || self.peer_version(message.to()) >= RECEIPTS_VERSION {
-                self.send(message.to(), &PeerFrame::Consensus(message), false);
-            }
-        }
-        if let Some((index, _)) = install {
-            self.begin_install(index, number);
-        }
-        let then_send: Vec<(NodeId, Bytes)> = output
-            .persisted_messages
-            .into_iter()
-            .map(|message| (message.to(), PeerFrame::Consensus(message).encode()))
-            .collect();
-        if needs_disk || (!then_send.is_empty() && !self.rounds.are_durable()) {
-            self.rounds.sent(number, self.replicator.last().0, now);
-            self.service.submitted(&append, now);
-            let entries = append;
-            let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
-            self.effects.push(CoreEffect::Persist(persist));
-        } else {
-            assert!(
-                then_send.is_empty() || self.rounds.are_durable(),
-                "invariant 1: acknowledgements wait until all earlier rounds are durable"
-            );
-            for (node, frame) in then_send {
-                self.effects.push(CoreEffect::Send { node, frame, must_deliver: false });
-            }
-            if self.rounds.skipped(number) {
-                self.replicator.persisted(number);
-            }
-        }
-        for (number, commit) in output.confirmed {
-            self.confirmed(number, commit);
-        }
-        self.committed.extend(output.committed);
-    }
-
-    /// Applies committed entries until the apply budget is used up.
-    fn apply(&mut self, now: MonoTime, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
-        let was_node = self.is_node();
-        let mut last = None;
-        while self.budget.slices > 0
-            && let Some(entry) = self.committed.pop_front()
-        {
-            assert!(
-                entry.index <= self.replicator.committed(),
-                "invariant 1: only committed entries are applied"
-            );
-            let at = (entry.term, entry.index);
-            match entry.kind {
-                EntryKind::Normal => {
-                    let is_complete = self
-                        .replica
-                        .apply(&entry, &mut self.budget, between_steps, self.leader.as_mut(), now)
-                        .map_err(|error| CoreError::Entry { index: entry.index, error })?;
-                    if !is_complete {
-                        self.committed.push_front(entry);
-                        break;
-                    }
-                    if self.known == (Some(self.replicator.node_id()), entry.term) {
-                        // The entry that opens a term has no commands.
-                        let commands = Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
-                        self.status.commits += commands;
-                        self.applied_commands += commands;
-                        self.schedule.applied(self.applied_commands, entry.index, now);
-                    }
-                }
-                EntryKind::Membership => self.apply_membership(&entry)?,
-            }
-            last = Some(at);
-        }
-        let Some((term, index)) = last else { return Ok(()) };
-        self.applied = index;
-        self.service.applied();
-        self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
-        self.replicator.applied(index);
-        if self.replicator.is_behind() {
-            self.contact.report_progress(now);
-        }
-        self.check_own_membership(was_node);
-        if self.replicator.is_leader() && self.leader.is_none() && term == self.replicator.term() {
-            self.become_leader(now);
-        }
-        Ok(())
-    }
-
-    fn apply_membership(&mut self, entry: &LogEntry) -> Result<(), CoreError> {
-        let wrong = |error| CoreError::Membership { index: entry.index, error };
-        let change = self.replicator.apply_membership(entry).map_err(wrong)?;
-        self.replica.apply_membership(entry, &change);
-        self.note_membership();
-        self.service.report_soon();
-        self.compare_software();
-        self.has_leader_work = true;
-        self.effects.push(CoreEffect::Notice(CoreNotice::Nodes(self.membership.clone())));
-        Ok(())
-    }
-
-    fn slot_of(&self, node: NodeId) -> Option<Slot> {
-        let state = self.replica.state().read();
-        let membership = state.membership();
-        let of_link = || membership.slot_of(self.links.get(&node)?.server);
-        membership.server_of(node).or_else(of_link)
-    }
-
-    /// Publishes to the frontends the oldest protocol version of the members, and raises the feature
-    /// level if all servers support a higher one.
-    fn compare_software(&mut self) {
-        let Nodes { voters, learners } = &self.membership;
-        let linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));
-        self.settings.ensemble.set_oldest_version(linked.map(|link| link.version).min());
-        self.raise_feature_level();
     }
 }
 

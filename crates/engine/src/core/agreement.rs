@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_types::quorum::Quorum;
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, CoreEffect, CoreNotice};
+use super::effects::{CoreNotice, Effects};
+use super::peers::Peers;
 use crate::peer::PeerFrame;
+use crate::replica::Replica;
 
 /// Number of indexes for which the leader keeps digests. At ten reports a second, a follower that lags by some seconds is still counted.
 const INDEXES_KEPT: usize = 256;
@@ -25,6 +27,7 @@ pub(super) struct Agreement {
     digests: BTreeMap<LogIndex, BTreeMap<NodeId, u64>>,
     /// On the leader: nodes whose last digest differed from its own.
     differing: BTreeSet<NodeId>,
+    has_diverged: bool,
 }
 
 impl Agreement {
@@ -46,7 +49,66 @@ impl Agreement {
 
     /// Resets the comparison for a new term.
     pub(super) fn restart(&mut self) {
-        *self = Agreement::default();
+        *self = Agreement { has_diverged: self.has_diverged, ..Agreement::default() };
+    }
+
+    /// Whether this server's state was found to differ from the majority's.
+    pub(super) fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+
+    pub(super) fn state_replaced(&mut self) {
+        self.has_diverged = false;
+    }
+
+    /// Records a follower's digest, and stops each server that contradicts the majority at that index.
+    pub(super) fn compare(
+        &mut self,
+        node: NodeId,
+        index: LogIndex,
+        digest: u64,
+        replica: &Replica,
+        peers: &Peers,
+        effects: &mut Effects,
+    ) {
+        let own_node = peers.own();
+        let Agreement { digests, differing, .. } = self;
+        if digests.len() >= INDEXES_KEPT && !digests.contains_key(&index) {
+            digests.pop_first();
+        }
+        let at_index = digests.entry(index).or_default();
+        at_index.insert(node, digest);
+        if let Some(own) = replica.checkpoint(index) {
+            at_index.insert(own_node, own);
+            if own == digest {
+                differing.remove(&node);
+            } else if differing.insert(node) {
+                effects.notice(CoreNotice::PeerDiverged { node, index });
+            }
+        }
+        let Some(expected) = majority_digest(at_index, peers.voters()) else { return };
+        let wrong = at_index.iter().filter(|&(_, &digest)| digest != expected).map(|(&node, _)| node);
+        for node in wrong.collect::<Vec<_>>() {
+            if node == own_node {
+                self.check_own_digest(index, expected, replica, effects);
+            } else {
+                effects.send(node, &PeerFrame::Diverged { index, expected });
+            }
+        }
+    }
+
+    /// Marks this server as diverged if its digest at `index` differs from `expected`, the majority's digest.
+    pub(super) fn check_own_digest(
+        &mut self,
+        index: LogIndex,
+        expected: u64,
+        replica: &Replica,
+        effects: &mut Effects,
+    ) {
+        let Some(ours) = replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
+        if !std::mem::replace(&mut self.has_diverged, true) {
+            effects.notice(CoreNotice::Diverged { index, ours, expected });
+        }
     }
 }
 
@@ -54,44 +116,6 @@ impl Agreement {
 fn majority_digest(digests: &BTreeMap<NodeId, u64>, voters: &[NodeId]) -> Option<u64> {
     let mut of_voters = voters.iter().filter_map(|voter| digests.get(voter).copied());
     of_voters.find(|&digest| Quorum::holds(voters, |voter| digests.get(voter) == Some(&digest)))
-}
-
-impl Core {
-    /// Records a follower's digest, and stops each server that contradicts the majority at that index.
-    pub(super) fn compare(&mut self, node: NodeId, index: LogIndex, digest: u64) {
-        let own_node = self.replicator.node_id();
-        let Agreement { digests, differing, .. } = &mut self.agreement;
-        if digests.len() >= INDEXES_KEPT && !digests.contains_key(&index) {
-            digests.pop_first();
-        }
-        let at_index = digests.entry(index).or_default();
-        at_index.insert(node, digest);
-        if let Some(own) = self.replica.checkpoint(index) {
-            at_index.insert(own_node, own);
-            if own == digest {
-                differing.remove(&node);
-            } else if differing.insert(node) {
-                self.effects.push(CoreEffect::Notice(CoreNotice::PeerDiverged { node, index }));
-            }
-        }
-        let Some(expected) = majority_digest(at_index, &self.membership.voters) else { return };
-        let wrong = at_index.iter().filter(|&(_, &digest)| digest != expected).map(|(&node, _)| node);
-        for node in wrong.collect::<Vec<_>>() {
-            if node == own_node {
-                self.check_own_digest(index, expected);
-            } else {
-                self.send(node, &PeerFrame::Diverged { index, expected }, false);
-            }
-        }
-    }
-
-    /// Marks this server as diverged if its digest at `index` differs from `expected`, the majority's digest.
-    pub(super) fn check_own_digest(&mut self, index: LogIndex, expected: u64) {
-        let Some(ours) = self.replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
-        if !std::mem::replace(&mut self.status.diverged, true) {
-            self.effects.push(CoreEffect::Notice(CoreNotice::Diverged { index, ours, expected }));
-        }
-    }
 }
 
 #[cfg(test)]

@@ -18,7 +18,10 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, Term};
 use smallvec::SmallVec;
 
-use super::{Core, CoreEffect, CoreNotice};
+use super::effects::{CoreNotice, Effects};
+use super::peers::Peers;
+use super::role::Leadership;
+use crate::SharedState;
 use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
 use crate::stalls::Stall;
 use alarm::ClockAlarm;
@@ -52,7 +55,7 @@ pub(super) struct LogClock {
     ignore_until: MonoTime,
     /// This server's last clock report: the leader and term, the time, and the offset of the wall clock from the
     /// monotonic clock.
-    last_report: Option<((Option<NodeId>, Term), MonoTime, i64)>,
+    last_report: Option<(Leadership, MonoTime, i64)>,
     /// The last term in which this server became leader.
     noted_in: Option<Term>,
     alarm: ClockAlarm,
@@ -173,25 +176,26 @@ impl LogClock {
         }
         (self.newest_ms, self.newest_at) = (stamp.time_ms, now);
     }
-}
 
-impl Core {
     /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
-    pub(super) fn log_time(&mut self, now: MonoTime, wall_ms: i64) -> Moment {
-        let (own, links) = (self.replicator.node_id(), &self.links);
-        let can_report = |node| {
-            node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
-        };
-        let (time, off_ms) = self.clock.choose_time(now, wall_ms, &self.membership.voters, can_report);
+    pub(super) fn log_time(
+        &mut self,
+        now: MonoTime,
+        wall_ms: i64,
+        peers: &Peers,
+        effects: &mut Effects,
+    ) -> Moment {
+        let can_report = |node| node == peers.own() || peers.is_up_with(node, TIME_REPORT_VERSION);
+        let (time, off_ms) = self.choose_time(now, wall_ms, peers.voters(), can_report);
         // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
         if off_ms.saturating_abs() <= MAX_SKEW_MS / 2 {
-            self.clock.alarm.clear();
+            self.alarm.clear();
             return time;
         }
-        let is_proven = off_ms.saturating_abs() > MAX_SKEW_MS
-            && self.clock.is_proven_wrong(now, wall_ms, &self.membership.voters);
-        if self.clock.alarm.suspect(is_proven, now) {
-            self.effects.push(CoreEffect::Notice(CoreNotice::ClockAlarm(off_ms)));
+        let is_proven =
+            off_ms.saturating_abs() > MAX_SKEW_MS && self.is_proven_wrong(now, wall_ms, peers.voters());
+        if self.alarm.suspect(is_proven, now) {
+            effects.notice(CoreNotice::ClockAlarm(off_ms));
         }
         time
     }
@@ -199,45 +203,52 @@ impl Core {
     /// Records the timestamp of a new entry, and returns the witnessed time if the entry must carry it. Every member
     /// must be able to read such entries, so the first is written only after all have shown a recent enough protocol
     /// version.
-    pub(super) fn stamped(&mut self, stamp: Moment, now: MonoTime) -> Option<i64> {
-        let own = self.replicator.node_id();
-        let can_read = |node: &NodeId| {
-            *node == own || self.links.get(node).is_some_and(|link| link.version >= TIME_REPORT_VERSION)
-        };
-        let nodes = || self.membership.voters.iter().chain(&self.membership.learners);
+    pub(super) fn stamp_entry(
+        &mut self,
+        stamp: Moment,
+        state: &SharedState,
+        peers: &Peers,
+        now: MonoTime,
+    ) -> Option<i64> {
+        let can_all_read = || peers.other_nodes().all(|node| peers.supports(node, TIME_REPORT_VERSION));
         // A joining server is not a node yet, and may run an older release.
-        let is_changing = || self.replica.state().read().membership().pending.is_some();
-        let begins = !self.clock.has_begun && nodes().all(can_read) && !is_changing();
-        self.clock.stamped(stamp, begins, now);
-        self.clock.has_begun.then_some(stamp.witnessed_ms)
+        let is_changing = || state.read().membership().pending.is_some();
+        let begins = !self.has_begun && can_all_read() && !is_changing();
+        self.stamped(stamp, begins, now);
+        self.has_begun.then_some(stamp.witnessed_ms)
     }
 
     /// Records another server's clock report.
-    pub(super) fn handle_clock_report(&mut self, node: NodeId, wall_ms: i64, now: MonoTime) {
-        self.detect_stall(now);
+    pub(super) fn handle_report(&mut self, node: NodeId, wall_ms: i64, peers: &Peers, now: MonoTime) {
         let now_ms = i64::try_from(now.get()).unwrap_or(i64::MAX);
-        let voters = &self.membership.voters;
-        self.clock.others.retain(|other, _| voters.contains(other));
-        if voters.contains(&node) && now >= self.clock.ignore_until {
-            self.clock.others.insert(node, (wall_ms.saturating_sub(now_ms), now));
-            self.clock.alarm.reported(node, now);
+        let voters = peers.voters();
+        self.others.retain(|other, _| voters.contains(other));
+        if voters.contains(&node) && now >= self.ignore_until {
+            self.others.insert(node, (wall_ms.saturating_sub(now_ms), now));
+            self.alarm.reported(node, now);
         }
     }
 
     /// Records an answer to a confirmation round, which bounds the delay of later clock reports from `node`.
-    pub(super) fn handle_round_answer(&mut self, node: NodeId, round: u64, now: MonoTime) {
-        if self.membership.voters.contains(&node) {
-            self.clock.alarm.answered(node, round, self.contact.last_round(), now);
+    pub(super) fn handle_round_answer(
+        &mut self,
+        node: NodeId,
+        round: u64,
+        last_round: u64,
+        peers: &Peers,
+        now: MonoTime,
+    ) {
+        if peers.voters().contains(&node) {
+            self.alarm.answered(node, round, last_round, now);
         }
     }
 
     /// Records the voters' agreed time once per term on a new leader, because the voters may change before it stamps an
     /// entry.
-    fn note_time(&mut self, now: MonoTime, wall_ms: i64) {
-        let term = self.replicator.term();
-        if self.clock.noted_in.replace(term) != Some(term) {
-            let time = self.log_time(now, wall_ms);
-            self.clock.stamped(time, false, now);
+    fn note_time(&mut self, term: Term, now: MonoTime, wall_ms: i64, peers: &Peers, effects: &mut Effects) {
+        if self.noted_in.replace(term) != Some(term) {
+            let time = self.log_time(now, wall_ms, peers, effects);
+            self.stamped(time, false, now);
         }
     }
 
@@ -247,29 +258,34 @@ impl Core {
     /// Without a leader, the report goes to every voter, ahead of this server's vote. A new leader thus has the
     /// majority's time before its first entry. The log cannot supply it, because it does not record time without a
     /// leader.
-    pub(super) fn report_clock(&mut self, now: MonoTime, wall_ms: i64) {
-        if self.replicator.is_leader() {
-            self.clock.last_report = None;
-            return self.note_time(now, wall_ms);
+    pub(super) fn report(
+        &mut self,
+        leadership: Leadership,
+        now: MonoTime,
+        wall_ms: i64,
+        peers: &Peers,
+        effects: &mut Effects,
+    ) {
+        if leadership.leader == Some(peers.own()) {
+            self.last_report = None;
+            return self.note_time(leadership.term, now, wall_ms, peers, effects);
         }
         let ahead_ms = wall_ms.saturating_sub(i64::try_from(now.get()).unwrap_or(i64::MAX));
-        let is_known = self.clock.last_report.is_some_and(|(under, at, reported_ms)| {
-            under == self.known
+        let is_known = self.last_report.is_some_and(|(under, at, reported_ms)| {
+            under == leadership
                 && now < at + REPORT_INTERVAL_MS
                 && reported_ms.abs_diff(ahead_ms) < MAX_SKEW_MS.unsigned_abs() / 2
         });
         if is_known {
             return;
         }
-        self.clock.last_report = Some((self.known, now, ahead_ms));
-        let mut listeners =
-            self.known.0.map_or_else(|| self.membership.voters.clone(), |leader| vec![leader]);
-        listeners.retain(|node| {
-            self.links.get(node).is_some_and(|link| link.up && link.version >= TIME_REPORT_VERSION)
-        });
-        for node in listeners {
-            self.send(node, &PeerFrame::Time { wall_ms }, false);
-        }
+        self.last_report = Some((leadership, now, ahead_ms));
+        let listeners =
+            leadership.leader.as_ref().map_or(peers.voters(), std::slice::from_ref).iter().copied();
+        effects.broadcast(
+            listeners.filter(|&node| peers.is_up_with(node, TIME_REPORT_VERSION)),
+            &PeerFrame::Time { wall_ms },
+        );
     }
 }
 

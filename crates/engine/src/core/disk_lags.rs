@@ -7,7 +7,7 @@ use ostler_tree::Membership;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, Term};
 
-use super::Core;
+use super::view::View;
 use crate::service::{HUNG_DISK_MS, MemberService, Presence};
 
 /// A disk must have the entries that were committed this many measurement intervals ago.
@@ -60,57 +60,56 @@ impl DiskLags {
     fn catching_up(&self) -> usize {
         self.disks.values().filter(|lag| matches!(lag, Lag::CatchingUp)).count()
     }
-}
 
-impl Core {
     /// Observes the lags while a disk is catching up. Returns whether one has caught up.
-    pub(super) fn observe_catch_up(&mut self, now: MonoTime) -> bool {
-        let before = self.disk_lags.catching_up();
+    pub(super) fn observe_catch_up(&mut self, view: &View<'_>, now: MonoTime) -> bool {
+        let before = self.catching_up();
         if before > 0 {
-            self.observe_lags(now);
+            self.observe(view, now);
         }
-        self.disk_lags.catching_up() < before
+        self.catching_up() < before
     }
 
-    pub(super) fn observe_lags(&mut self, now: MonoTime) {
-        let (lags, term) = (&mut self.disk_lags, self.replicator.term());
-        let mut known = std::mem::take(&mut lags.disks);
-        if std::mem::replace(&mut lags.term, term) != term {
+    pub(super) fn observe(&mut self, view: &View<'_>, now: MonoTime) {
+        let term = view.replicator.term();
+        let mut known = std::mem::take(&mut self.disks);
+        if std::mem::replace(&mut self.term, term) != term {
             known.clear();
         }
-        let mut peers = self.replicator.progress();
-        peers.retain(|peer| self.links.get(&peer.node).is_some_and(|link| link.up));
-        let own = (self.replicator.node_id(), self.replicator.durable());
+        let mut peers = view.replicator.progress();
+        peers.retain(|peer| view.peers.is_up(peer.node));
+        let own = (view.replicator.node_id(), view.replicator.durable());
         for (node, durable) in peers.iter().map(|peer| (peer.node, peer.matched)).chain([own]) {
-            lags.disks
-                .insert(node, known.remove(&node).unwrap_or_default().next(durable, lags.committed, now));
+            self.disks
+                .insert(node, known.remove(&node).unwrap_or_default().next(durable, self.committed, now));
         }
     }
 
     /// Whether the only fault of `member` is that this server has just become leader, and awaits its acknowledgement.
-    pub(super) fn awaits_first_answer(&self, member: &MemberService, now: MonoTime) -> bool {
+    pub(super) fn awaits_first_answer(&self, member: &MemberService, since_election: Millis) -> bool {
         member.fault == Some(Fault::Lagging)
-            && matches!(self.disk_lags.disks.get(&member.node), Some(Lag::CatchingUp))
+            && matches!(self.disks.get(&member.node), Some(Lag::CatchingUp))
             && member.report.times.fsync_age < HUNG_DISK_MS
-            && now.since(self.service.quorum.since) < FIRST_ANSWER_MS
+            && since_election < FIRST_ANSWER_MS
     }
 
     pub(super) fn fault(
         &self,
         member: &MemberService,
         membership: &Membership,
+        view: &View<'_>,
         now: MonoTime,
     ) -> Option<Fault> {
         let MemberService { server, node, votes, presence, report, .. } = member;
         let is_reachable = match presence {
             Presence::Reporting => true,
             // Its release sends nothing to a follower.
-            Presence::Older => !self.replicator.is_leader() || self.is_heard(*node, now),
+            Presence::Older => !view.replicator.is_leader() || view.peers.is_heard(*node, now),
             Presence::Silent | Presence::Unreachable => false,
         };
         let report = (*presence == Presence::Reporting).then_some(report);
         let configured = membership.slot_of(*server).and_then(|slot| membership.members.get(&slot));
-        Some(match self.disk_lags.disks.get(node) {
+        Some(match self.disks.get(node) {
             _ if !is_reachable => Fault::Unreachable,
             _ if !votes && configured.is_some_and(|member| member.spec.votes()) => Fault::Joining,
             Some(Lag::FallenBehind(_)) => Fault::Lagging,

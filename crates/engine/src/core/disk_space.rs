@@ -6,10 +6,12 @@
 //!
 //! A server also drains while its backlog of entries that wait for the disk is full.
 
+use ostler_types::NodeId;
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, ServerId};
 
-use super::Core;
+use super::effects::Effects;
+use super::peers::Peers;
 use super::shortage::Shortage;
 use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
@@ -32,29 +34,34 @@ pub enum SpaceElsewhere {
 #[derive(Debug, Default)]
 pub(super) struct DiskSpace {
     elsewhere: SpaceElsewhere,
-    pub(super) shortage: Shortage,
+    shortage: Shortage,
     /// Time since which this server has been full while a quorum had space.
     full_alone_since: Option<MonoTime>,
     full_voter_in_quorum: Option<NodeId>,
 }
 
-impl Core {
-    /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
-    /// Returns the new draining state if it has changed.
-    pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
-        self.replicator.set_out_of_space(is_full);
-        if self.disk_space.shortage.should_report(is_full, now) {
-            self.broadcast(DISK_REPORT_VERSION, &PeerFrame::Disk { is_full });
+impl DiskSpace {
+    pub(super) fn record_report(&mut self, node: NodeId, is_full: bool, now: MonoTime) {
+        self.shortage.record_report(node, is_full, now);
+    }
+
+    /// Reports whether this server's log is out of space. Returns whether the server must drain.
+    pub(super) fn update(
+        &mut self,
+        is_full: bool,
+        is_backlog_full: bool,
+        peers: &Peers,
+        effects: &mut Effects,
+        now: MonoTime,
+    ) -> bool {
+        if self.shortage.should_report(is_full, now) {
+            effects.broadcast(peers.up_with(DISK_REPORT_VERSION), &PeerFrame::Disk { is_full });
         }
-        let (own, voters) = (self.replicator.node_id(), &self.membership.voters);
-        let is_blocked = is_full || self.backlog_pressure.is_present();
-        let is_reported = |node: NodeId| self.disk_space.shortage.is_reported_by(node, now);
+        let (voters, is_blocked) = (peers.voters(), is_full || is_backlog_full);
+        let is_reported = |node: NodeId| self.shortage.is_reported_by(node, now);
         let has_quorum = |oldest_version: u16, has_own_space: bool| {
-            let is_linked =
-                |node| self.links.get(&node).is_some_and(|link| link.up && link.version >= oldest_version);
-            let has_space =
-                |node| if node == own { has_own_space } else { is_linked(node) && !is_reported(node) };
-            voters.iter().filter(|&&node| has_space(node)).count() > voters.len() / 2
+            let has_space = |node| peers.is_up_with(node, oldest_version) && !is_reported(node);
+            Quorum::holds(voters, |&node| if node == peers.own() { has_own_space } else { has_space(node) })
         };
         // Earlier releases do not report their disk space. They cause neither draining nor refused writes.
         let has_space_elsewhere = has_quorum(DISK_REPORT_VERSION, false);
@@ -62,26 +69,21 @@ impl Core {
         let full_voter =
             voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0, !is_blocked));
 
-        let space = &mut self.disk_space;
-        space.full_voter_in_quorum = full_voter;
-        space.full_alone_since = is_full_alone.then(|| space.full_alone_since.unwrap_or(now));
-        space.elsewhere = match space.full_alone_since {
+        self.full_voter_in_quorum = full_voter;
+        self.full_alone_since = is_full_alone.then(|| self.full_alone_since.unwrap_or(now));
+        self.elsewhere = match self.full_alone_since {
             Some(since) if now >= since + CONFIRM_AFTER_MS => SpaceElsewhere::Confirmed,
             _ if has_space_elsewhere => SpaceElsewhere::Presumed,
             _ => SpaceElsewhere::No,
         };
-        let is_draining = space.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS);
-        self.lease.set_out_of_space(is_draining).then_some(is_draining)
+        self.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS)
     }
 
-    pub fn space_elsewhere(&self) -> SpaceElsewhere {
-        self.disk_space.elsewhere
+    pub(super) fn elsewhere(&self) -> SpaceElsewhere {
+        self.elsewhere
     }
 
-    /// Returns another voter that is out of disk space, if the voters with space do not form a quorum. Writes must then
-    /// be refused.
-    pub fn full_voter_in_quorum(&self) -> Option<ServerId> {
-        let slot = self.slot_of(self.disk_space.full_voter_in_quorum?)?;
-        Some(self.replica.state().read().membership().id_of(slot))
+    pub(super) fn full_voter_in_quorum(&self) -> Option<NodeId> {
+        self.full_voter_in_quorum
     }
 }

@@ -2,12 +2,15 @@
 //!
 //! Such a server is the only voter of its own cluster, and the listed servers may each have another. So no server of that cluster
 //! serves until its voters are a majority of the listed ones. A disk belongs to one cluster, so at most one cluster gets there.
+//!
+//! Invariant: the expansion is complete only without an obstacle or a conflict.
 
-use ostler_tree::{Membership, ServerLines};
-use ostler_types::ServerId;
+use ostler_tree::{Command, Membership, ServerLines};
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{ErrorCode, ServerId};
 
-use super::Core;
+use super::peers::Peers;
+use super::settings::CoreSettings;
 use crate::identity::{self, Conflict, Conflicts, DISCARD};
 
 /// Time that a server waits for evidence of a conflict before it adds servers or serves alone.
@@ -33,13 +36,14 @@ pub enum Expansion {
 pub(super) struct ExpansionProgress {
     started: MonoTime,
     /// Set once this server may serve. Only a conflict resets it, and no later change of the members.
-    pub(super) is_complete: bool,
+    is_complete: bool,
+    obstacle: Option<Expansion>,
     conflicts: Conflicts,
 }
 
 impl ExpansionProgress {
     pub(super) fn new(now: MonoTime) -> ExpansionProgress {
-        ExpansionProgress { started: now, is_complete: false, conflicts: Conflicts::new() }
+        ExpansionProgress { started: now, is_complete: false, obstacle: None, conflicts: Conflicts::new() }
     }
 
     /// The server is uninitialized, or has joined this cluster. An old copy of this server's data remains one.
@@ -47,71 +51,62 @@ impl ExpansionProgress {
         self.conflicts
             .retain(|&other, &mut conflict| other != server || conflict == Conflict::NewerMembership);
     }
-}
 
-impl Core {
-    /// Handles the refusal of a server of another cluster. One without a leader does not stop a server that already serves.
-    pub fn peer_in_other_cluster(&mut self, server: ServerId, has_leader: bool, now: MonoTime) {
-        let is_alone = self.replicator.is_alone();
-        if !self.expansion.is_complete || has_leader && is_alone {
-            self.record_conflict(server, Conflict::OtherCluster, now);
+    /// Whether this server may serve.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the obstacle as of the last [observation](Self::observe).
+    pub(super) fn obstacle(&self) -> Option<&Expansion> {
+        self.obstacle.as_ref()
+    }
+
+    pub(super) fn conflicts(&self) -> &Conflicts {
+        &self.conflicts
+    }
+
+    /// Records a conflict to which this server [yields](yields_to).
+    pub(super) fn record_conflict(&mut self, server: ServerId, conflict: Conflict) {
+        self.forget(server);
+        self.conflicts.entry(server).or_insert(conflict);
+        self.is_complete = false;
+    }
+
+    /// Completes the expansion, unless the last observation found an obstacle.
+    pub(super) fn try_complete(&mut self) -> bool {
+        if !self.is_complete && self.obstacle.is_none() {
+            self.is_complete = true;
+            self.conflicts.clear();
         }
+        self.is_complete
     }
 
-    /// Stops serving, if the conflict applies.
-    pub fn record_conflict(&mut self, server: ServerId, conflict: Conflict, now: MonoTime) {
-        if !self.yields_to(server, conflict, self.replica.state().read().membership()) {
-            return;
-        }
-        self.expansion.forget(server);
-        self.expansion.conflicts.entry(server).or_insert(conflict);
-        if std::mem::take(&mut self.expansion.is_complete) {
-            self.lease.end();
-        }
-        self.observe_expansion(now);
+    /// Looks for an obstacle. `is_alone` means that Raft has no other node.
+    pub(super) fn observe(
+        &mut self,
+        members: &Membership,
+        settings: &CoreSettings,
+        peers: &Peers,
+        is_alone: bool,
+        now: MonoTime,
+    ) {
+        assert!(!self.is_complete, "only a conflict reopens an expansion");
+        self.obstacle = self.find_obstacle(members, settings, peers, is_alone, now);
     }
 
-    /// Records that the process at the address of `server` belongs to no cluster.
-    pub fn peer_without_cluster(&mut self, server: ServerId) {
-        self.expansion.forget(server);
-    }
-
-    /// Returns the conflicts, which the caller must store and [record](Self::record_conflict) again after a restart.
-    pub fn conflicts(&self) -> &Conflicts {
-        &self.expansion.conflicts
-    }
-
-    fn yields_to(&self, server: ServerId, conflict: Conflict, members: &Membership) -> bool {
-        // A server that has just joined has no members yet.
-        self.is_node()
-            && identity::yields_to(conflict, members, self.listed_voters().any(|listed| listed == server))
-    }
-
-    /// Returns whether this server may serve. The state must have everything that was committed before the server started.
-    pub(super) fn complete_expansion(&mut self, now: MonoTime) -> bool {
-        if !self.expansion.is_complete {
-            self.observe_expansion(now);
-            if self.status.expansion.is_none() {
-                self.expansion.is_complete = true;
-                self.expansion.conflicts.clear();
-            }
-        }
-        self.expansion.is_complete
-    }
-
-    pub(super) fn observe_expansion(&mut self, now: MonoTime) {
-        if !self.expansion.is_complete {
-            self.status.expansion = self.expansion_obstacle(self.replica.state().read().membership(), now);
-            // The data may not be the ensemble's, so it is not served read-only either.
-            self.lease.set_node(self.is_node() && self.status.expansion.is_none());
-        }
-    }
-
-    fn expansion_obstacle(&self, members: &Membership, now: MonoTime) -> Option<Expansion> {
-        if self.settings.is_standalone {
+    fn find_obstacle(
+        &self,
+        members: &Membership,
+        settings: &CoreSettings,
+        peers: &Peers,
+        is_alone: bool,
+        now: MonoTime,
+    ) -> Option<Expansion> {
+        if settings.is_standalone {
             return None;
         }
-        if let Some(conflict) = self.conflict(members) {
+        if let Some(conflict) = self.conflict(members, settings, peers) {
             return Some(conflict);
         }
         if members.members.len() > 1 {
@@ -130,20 +125,21 @@ impl Core {
                 })
             });
         }
-        if !self.replicator.is_alone() || self.listed_voters().next().is_none() {
+        if !is_alone || listed_voters(settings).next().is_none() {
             return None;
         }
-        if self.settings.own_members.values().any(|member| member.node.is_some() && !member.spec.votes()) {
+        if settings.own_members.values().any(|member| member.node.is_some() && !member.spec.votes()) {
             return Some(Expansion::Observer);
         }
         // The listed members are about to be adopted, or else `reconfig` has removed them.
-        self.discovery(now).or(self.settings.adopts_all_lines.then_some(Expansion::Discovering))
+        self.discovery(now).or(settings.adopts_all_lines.then_some(Expansion::Discovering))
     }
 
-    fn conflict(&self, members: &Membership) -> Option<Expansion> {
+    fn conflict(&self, members: &Membership, settings: &CoreSettings, peers: &Peers) -> Option<Expansion> {
         let servers = |kind| {
-            let all = self.expansion.conflicts.iter();
-            let found = all.filter(|&(&server, &it)| it == kind && self.yields_to(server, it, members));
+            let all = self.conflicts.iter();
+            let found =
+                all.filter(|&(&server, &it)| it == kind && yields_to(server, it, members, settings, peers));
             Some(found.map(|(&server, _)| server).collect::<Vec<_>>()).filter(|found| !found.is_empty())
         };
         (servers(Conflict::NewerMembership).map(Expansion::Outdated))
@@ -151,54 +147,117 @@ impl Core {
     }
 
     fn discovery(&self, now: MonoTime) -> Option<Expansion> {
-        (now.since(self.expansion.started) < DISCOVERY_MS).then_some(Expansion::Discovering)
+        (now.since(self.started) < DISCOVERY_MS).then_some(Expansion::Discovering)
     }
 
     /// Whether the leader must add no server yet. It would take an empty server from the ensemble that the server belongs to, or
     /// give a vote to a server without which it could not go back to standing alone.
-    pub(super) fn must_delay_expansion(&self, members: &Membership, now: MonoTime) -> bool {
+    pub(super) fn must_delay(
+        &self,
+        members: &Membership,
+        settings: &CoreSettings,
+        peers: &Peers,
+        now: MonoTime,
+    ) -> bool {
         let is_running = |slot| {
             let server = members.id_of(slot);
-            self.is_reachable(members, server, now) || self.node_of(server, now).is_some()
+            peers.is_reachable(server, members, now) || peers.node_of(server, now).is_some()
         };
-        !self.expansion.is_complete
-            && (self.conflict(members).or(self.discovery(now)).is_some()
+        !self.is_complete
+            && (self.conflict(members, settings, peers).or(self.discovery(now)).is_some()
                 || !members.has_target_quorum(is_running)
-                || self.corrected_lines(members).is_some())
+                || self.corrected_lines(members, settings, peers).is_some())
     }
 
     /// Returns this server's lines if they must replace those that it has adopted. No client can change the members yet.
-    pub(super) fn corrected_lines(&self, members: &Membership) -> Option<ServerLines> {
-        let own = self.replicator.node_id();
+    pub(super) fn corrected_lines(
+        &self,
+        members: &Membership,
+        settings: &CoreSettings,
+        peers: &Peers,
+    ) -> Option<ServerLines> {
+        let own = peers.own();
         if !members.voters.iter().eq([&own]) || members.members.len() < 2 || members.pending.is_some() {
             return None;
         }
         let server = members.id_of(members.server_of(own)?);
-        if self.settings.is_standalone {
+        if settings.is_standalone {
             return Some(members.lines().into_iter().filter(|&(id, _)| id == server).collect());
         }
         let lines: ServerLines =
-            self.settings.own_members.iter().map(|(&id, member)| (id, member.spec.clone())).collect();
-        members.difference(server, &lines).filter(|_| !self.expansion.is_complete).map(|_| lines)
+            settings.own_members.iter().map(|(&id, member)| (id, member.spec.clone())).collect();
+        members.difference(server, &lines).filter(|_| !self.is_complete).map(|_| lines)
     }
 
     /// Whether the pending change follows lines that this sole voter's file no longer has.
-    pub(super) fn follows_outdated_lines(&self, members: &Membership) -> bool {
+    pub(super) fn follows_outdated_lines(
+        &self,
+        members: &Membership,
+        settings: &CoreSettings,
+        peers: &Peers,
+    ) -> bool {
         let is_listed = |lines: &ServerLines| {
-            let listed = self.settings.own_members.iter().map(|(&id, member)| (id, member.spec.role));
+            let listed = settings.own_members.iter().map(|(&id, member)| (id, member.spec.role));
             lines.iter().map(|(&id, line)| (id, line.role)).eq(listed)
         };
-        !self.expansion.is_complete
-            && !self.settings.is_standalone
-            && members.voters.iter().eq([&self.replicator.node_id()])
+        !self.is_complete
+            && !settings.is_standalone
+            && members.voters.iter().eq([&peers.own()])
             && members.pending_lines().is_some_and(|lines| !is_listed(&lines))
     }
+}
 
-    /// Returns the other voters in this server's lines.
-    fn listed_voters(&self) -> impl Iterator<Item = ServerId> {
-        let others = self.settings.own_members.iter().filter(|(_, member)| member.node.is_none());
-        others.filter(|(_, member)| member.spec.votes()).map(|(&server, _)| server)
+/// Returns the other voters in this server's lines.
+fn listed_voters(settings: &CoreSettings) -> impl Iterator<Item = ServerId> {
+    let others = settings.own_members.iter().filter(|(_, member)| member.node.is_none());
+    others.filter(|(_, member)| member.spec.votes()).map(|(&server, _)| server)
+}
+
+/// Whether a conflict with `server` keeps this one from serving.
+pub(super) fn yields_to(
+    server: ServerId,
+    conflict: Conflict,
+    members: &Membership,
+    settings: &CoreSettings,
+    peers: &Peers,
+) -> bool {
+    // A server that has just joined has no members yet.
+    peers.has_own_node()
+        && identity::yields_to(conflict, members, listed_voters(settings).any(|listed| listed == server))
+}
+
+/// Returns the commands that make the membership of a single server match its configuration.
+pub(super) fn adopt_own_lines(
+    stored: &Membership,
+    settings: &CoreSettings,
+    is_starting: bool,
+) -> Vec<Command<'static>> {
+    let (count, mut members, mut commands) = (stored.members.len(), settings.own_members.clone(), Vec::new());
+    members.retain(|_, member| settings.adopts_all_lines || member.node.is_some());
+    let differs = count == 1 && (members.len() > 1 || is_starting && has_moved(stored, settings));
+    if count > 0 && settings.is_standalone || differs {
+        // The client of the pending reconfig is still waiting for a reply.
+        if let Some(pending) = &stored.pending {
+            commands
+                .push(Command::AbandonReconfig { begun: pending.begun, error: ErrorCode::NewConfigNoQuorum });
+        }
+        commands.push(Command::ForgetMembers);
     }
+    if differs || count == 0 && !members.is_empty() {
+        commands.push(Command::AdoptMembers { members });
+    }
+    commands
+}
+
+/// Whether the file's only line replaces the stored one, so that a copy does not pass its original's address on to the servers that
+/// `reconfig` adds. The new version would hide a rollback from listed servers, so a file that has any keeps the stored line.
+fn has_moved(stored: &Membership, settings: &CoreSettings) -> bool {
+    settings.own_members.len() == 1
+        && settings.replicated.reconfig_enabled
+        && stored.lines().iter().any(|(server, stored)| {
+            let own = settings.own_members.get(server).filter(|own| own.node.is_some() && own.spec.votes());
+            own.is_some_and(|own| !own.spec.has_wildcard() && !identity::share_address(&own.spec, stored))
+        })
 }
 
 impl Expansion {

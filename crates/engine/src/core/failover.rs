@@ -1,10 +1,11 @@
-//! Fast elections in a new cluster, and after the leader's process has exited, or its disk has stalled.
+//! Fast elections in a new cluster, and after the leader's process has exited.
+//!
+//! Invariant: a campaign starts only while no leader is known, so that none is deposed.
 
-use super::{CoreEffect, CoreError, CoreNotice};
-use crate::placement::TransferReason;
-use ostler_replication::PeerMessage;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, Term};
+
+use super::view::View;
 
 /// Delay between the campaigns of successive servers when latency is low. Otherwise the delay is the shortest election
 /// timeout.
@@ -18,111 +19,74 @@ const CAMPAIGNS: u8 = 4;
 const BOOTSTRAPPED: (LogIndex, Term) = (LogIndex(1), Term(1));
 
 /// Campaigns that this server has scheduled because it knows that there is no leader.
-pub(super) struct Campaigns {
+#[derive(Debug, Default)]
+pub(super) struct Campaigns(Option<Schedule>);
+
+#[derive(Debug)]
+struct Schedule {
     /// The leader that exited, if there was one.
     gone: Option<NodeId>,
     /// Time of this server's next campaign.
-    pub(super) next: MonoTime,
+    next: MonoTime,
     left: u8,
 }
 
-impl super::Core {
-    pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: MonoTime) {
-        self.replicator.leader_exited();
-        self.schedule_campaigns(Some(leader), now);
-        self.campaign_if_due(now);
+impl Campaigns {
+    pub(super) fn leader_exited(&mut self, leader: NodeId, view: &View<'_>, now: MonoTime) {
+        self.schedule(Some(leader), view, now);
     }
 
-    /// Follows a new link. A new cluster has no leader to wait for. If only this server is new, the others refuse its pre-vote.
-    pub(super) fn campaign_if_new(&mut self, now: MonoTime) {
-        if (self.replicator.last_index(), self.replicator.term()) == BOOTSTRAPPED && self.campaigns.is_none()
-        {
+    /// Handles a new link. A new cluster has no leader to wait for. If only this server is new, the others refuse its pre-vote.
+    pub(super) fn linked(&mut self, view: &View<'_>, now: MonoTime) {
+        if (view.replicator.last_index(), view.replicator.term()) == BOOTSTRAPPED && self.0.is_none() {
             // The delay is for the other links, and for the one in the opposite direction.
-            self.schedule_campaigns(None, now + CAMPAIGN_STAGGER_MS);
+            self.schedule(None, view, now + CAMPAIGN_STAGGER_MS);
         }
     }
 
     /// Schedules this server's campaigns from `start` on. The servers campaign one after another to avoid split votes.
-    fn schedule_campaigns(&mut self, gone: Option<NodeId>, start: MonoTime) {
-        let me = self.replicator.node_id();
-        let mut voters = self.replicator.membership().voters;
+    fn schedule(&mut self, gone: Option<NodeId>, view: &View<'_>, start: MonoTime) {
+        let me = view.replicator.node_id();
+        let mut voters = view.replicator.membership().voters;
         voters.retain(|&node| Some(node) != gone);
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Rotate the order with each term.
-            let position = (rank + self.replicator.term().0 as usize) % voters.len();
-            let placement = &self.settings.placement;
+            let position = (rank + view.replicator.term().0 as usize) % voters.len();
+            let placement = &view.settings.placement;
             // A server that would pass leadership on lets the others try first.
             let position =
                 position + if placement.priority == 0 || placement.is_drained { voters.len() } else { 0 };
-            let next = start + position as u64 * self.campaign_stagger();
-            self.campaigns = Some(Campaigns { gone, next, left: CAMPAIGNS });
+            let next = start + position as u64 * stagger(view);
+            self.0 = Some(Schedule { gone, next, left: CAMPAIGNS });
         }
     }
 
-    /// Passes a message to Raft. A leader's last messages can arrive after its exit was detected, because each
-    /// direction has its own connection. While campaigns are scheduled, such messages must not reinstate that leader.
-    pub(super) fn step_raft(&mut self, message: PeerMessage) -> Result<(), CoreError> {
-        let from = message.from();
-        let is_late = self.is_from_dead_leader(from, message.term());
-        self.replicator.receive(message)?;
-        // If the leader was transferring leadership, its message has made this server a candidate instead.
-        if is_late && self.replicator.leader() == Some(from) {
-            self.replicator.leader_exited();
-        }
-        Ok(())
+    pub(super) fn cancel(&mut self) {
+        self.0 = None;
     }
 
-    pub(super) fn is_from_dead_leader(&self, node: NodeId, term: Term) -> bool {
-        let is_gone = self.campaigns.as_ref().is_some_and(|campaigns| campaigns.gone == Some(node));
-        is_gone && term == self.replicator.term() && self.links.get(&node).is_some_and(|link| !link.up)
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
+        Some(self.0.as_ref()?.next)
     }
 
-    fn campaign_stagger(&self) -> Millis {
-        if self.replicator.election_tick() > 1 {
-            self.lease.longest_election() / 2
-        } else {
-            CAMPAIGN_STAGGER_MS
-        }
+    /// Returns whether the caller must start an election now.
+    #[inline]
+    pub(super) fn take_due(&mut self, view: &View<'_>, now: MonoTime) -> bool {
+        let Some(due) = self.0.take_if(|schedule| schedule.next <= now) else { return false };
+        let next = now + view.peers.voters().len().max(1) as u64 * stagger(view);
+        self.0 = (due.left > 1).then_some(Schedule { next, left: due.left - 1, ..due });
+        view.replicator.leader().is_none()
     }
 
-    /// Transfers leadership if a majority commits without this server's disk, and that disk now limits the writes or
-    /// has stopped.
-    pub(super) fn leave_stalled_disk(&mut self, now: MonoTime) {
-        let for_ms = self.rounds.oldest().map_or(Millis::ZERO, |since| now.since(since));
-        if (self.backlog_pressure.is_sustained() || self.replicator.is_disk_stuck())
-            && self.replicator.is_disk_behind()
-            && let Some(node) = self.any_successor(now)
-        {
-            if self.replicator.may_propose() {
-                self.transfer(node, TransferReason::Disk, now);
-            }
-            self.effects.push(CoreEffect::Notice(CoreNotice::DiskStalled { for_ms }));
-        }
+    /// Whether a message is one of the last of the leader that has exited. They can arrive after its exit was detected, because each
+    /// direction has its own connection.
+    #[inline]
+    pub(super) fn is_from_dead_leader(&self, node: NodeId, term: Term, view: &View<'_>) -> bool {
+        let is_gone = self.0.as_ref().is_some_and(|schedule| schedule.gone == Some(node));
+        is_gone && term == view.replicator.term() && view.peers.link(node).is_some_and(|link| !link.is_up)
     }
+}
 
-    /// Whether so many voters have exited that the others form no quorum.
-    pub(super) fn is_quorum_stopped(&self) -> bool {
-        let voters = &self.membership.voters;
-        let stopped = voters.iter().filter(|node| self.links.get(node).is_some_and(|link| link.has_stopped));
-        2 * stopped.count() >= voters.len()
-    }
-
-    /// Shortens the startup of a new cluster: brings the next report forward, and optionally starts an election.
-    pub fn expedite_startup(&mut self, campaigns: bool, now: MonoTime) {
-        self.contact.report_progress(now);
-        if campaigns && self.replicator.leader().is_none() {
-            self.replicator.campaign();
-        }
-    }
-
-    /// Starts an election if a scheduled campaign is due.
-    pub(super) fn campaign_if_due(&mut self, now: MonoTime) {
-        let Some(due) = self.campaigns.take_if(|campaigns| campaigns.next <= now) else { return };
-        let turns = self.membership.voters.len().max(1) as u64;
-        let next = now + turns * self.campaign_stagger();
-        self.campaigns = (due.left > 1).then_some(Campaigns { next, left: due.left - 1, ..due });
-        if self.replicator.leader().is_none() {
-            self.replicator.campaign();
-        }
-    }
+fn stagger(view: &View<'_>) -> Millis {
+    if view.replicator.election_tick() > 1 { view.lease.longest_election() / 2 } else { CAMPAIGN_STAGGER_MS }
 }

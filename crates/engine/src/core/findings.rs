@@ -10,7 +10,8 @@ use ostler_tree::{Session, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
-use super::{Core, CoreEffect};
+use super::effects::Effects;
+use super::view::View;
 use crate::evidence::{Findings, SessionEvidence};
 use crate::peer::{EVIDENCE_VERSION, PeerFrame, VERDICTS_VERSION};
 use crate::{Evidence, Finding};
@@ -41,9 +42,9 @@ struct Repeated {
 /// The findings that this server has made and received.
 #[derive(Debug, Default)]
 pub(super) struct SharedFindings {
-    pub(super) all: Findings,
+    all: Findings,
     /// Whether the feature level allows evidence in the log.
-    pub(super) is_logged: bool,
+    is_logged: bool,
     own: BTreeMap<SessionId, Repeated>,
     /// The sessions whose verdict about the host has followed their expiry, in the order in which they are due.
     late: VecDeque<(SessionId, Repeated)>,
@@ -65,140 +66,119 @@ impl SharedFindings {
         let sessions = self.own.keys().copied().chain(self.all.sessions());
         sessions.filter(|&session| state.session(session).is_none()).count()
     }
-}
 
-impl Core {
+    /// Returns the findings, if an expiry may carry them.
+    pub(super) fn for_log(&self) -> Option<&Findings> {
+        self.is_logged.then_some(&self.all)
+    }
+
+    #[cfg(test)]
+    pub(super) fn all_mut(&mut self) -> &mut Findings {
+        &mut self.all
+    }
+
+    pub(super) fn server_exited(&mut self, server: Slot) {
+        self.all.set_stopped(server, true);
+    }
+
     /// Sends the findings that are new or due to be repeated.
-    pub(super) fn share_findings(&mut self, now: MonoTime) {
-        let must_inherit = !self.findings.has_inherited && self.replica.is_registered();
-        if now < self.findings.next_round && !must_inherit {
+    pub(super) fn share(&mut self, view: &View<'_>, effects: &mut Effects, now: MonoTime) {
+        let must_inherit = !self.has_inherited && view.replica.is_registered();
+        if now < self.next_round && !must_inherit {
             return;
         }
-        self.findings.next_round = now + ROUND_MS;
-        let SharedFindings { all, own, late, is_logged, .. } = &mut self.findings;
+        self.next_round = now + ROUND_MS;
+        let SharedFindings { all, own, late, is_logged, .. } = self;
         *is_logged =
-            *is_logged || self.replica.state().read().settings().feature_level >= Settings::EXPIRY_EVIDENCE;
+            *is_logged || view.replica.state().read().settings().feature_level >= Settings::EXPIRY_EVIDENCE;
         let is_empty = own.is_empty() && late.is_empty() && all.is_empty();
-        if !must_inherit && is_empty && !self.replica.recorder().has_assessed() {
+        if !must_inherit && is_empty && !view.replica.recorder().has_assessed() {
             return;
         }
-        let shared = self.replica.state().clone();
-        let state = shared.read();
-        self.findings.all.are_verdicts_logged = self.all_read_verdicts(&state);
+        let state = view.replica.state().read();
+        self.all.are_verdicts_logged = all_read_verdicts(&state, view);
         if must_inherit {
             // This process has not attached a session yet, so these were attached by an earlier one.
-            self.findings.has_inherited = true;
-            for (session, row) in state.sessions().filter(|(_, row)| row.server == self.replica.slot()) {
-                self.findings.repeat(session, row.generation);
+            self.has_inherited = true;
+            for (session, row) in state.sessions().filter(|(_, row)| row.server == view.replica.slot()) {
+                self.repeat(session, row.generation);
             }
         }
-        for (session, generation) in self.replica.recorder().take_assessed() {
+        for (session, generation) in view.replica.recorder().take_assessed() {
             let is_current =
-                |row: &Session| row.generation == generation && row.server == self.replica.slot();
+                |row: &Session| row.generation == generation && row.server == view.replica.slot();
             if state.session(session).is_some_and(is_current) {
-                self.findings.repeat(session, generation);
-            } else if self.replica.recorder().decided_evidence(session).is_some() {
-                self.findings.late.push_front((session, Repeated { generation, due: now, times_sent: 0 }));
+                self.repeat(session, generation);
+            } else if view.replica.recorder().decided_evidence(session).is_some() {
+                self.late.push_front((session, Repeated { generation, due: now, times_sent: 0 }));
             }
         }
-        let due = self.take_due_findings(&state, now);
-        due.iter().for_each(|&found| self.findings.all.add(found, now));
-        self.send_findings(due);
-        self.send_late_verdicts(now);
-        if now >= self.findings.next_sweep {
-            self.findings.next_sweep = now + REPEAT_MS;
-            self.findings.all.drop_obsolete(&state, now);
-            self.findings.own.retain(|&session, _| state.session(session).is_some());
-            self.relay_findings(&state);
+        let due = self.take_due(&state, view, now);
+        due.iter().for_each(|&found| self.all.add(found, now));
+        send(due, view, effects);
+        self.send_late_verdicts(view, effects, now);
+        if now >= self.next_sweep {
+            self.next_sweep = now + REPEAT_MS;
+            self.all.drop_obsolete(&state, now);
+            self.own.retain(|&session, _| state.session(session).is_some());
+            self.relay(&state, view, effects);
         }
     }
 
     /// They are repeated for servers that have not applied the expiry yet.
-    fn send_late_verdicts(&mut self, now: MonoTime) {
+    fn send_late_verdicts(&mut self, view: &View<'_>, effects: &mut Effects, now: MonoTime) {
         let mut frame = Vec::new();
-        for _ in 0..self.findings_per_frame() {
-            let late = &mut self.findings.late;
+        for _ in 0..findings_per_frame(view) {
+            let late = &mut self.late;
             let Some((session, repeated)) = late.pop_front_if(|(_, repeated)| repeated.due <= now) else {
                 break;
             };
-            let Some(evidence) = self.replica.recorder().decided_evidence(session) else { continue };
+            let Some(evidence) = view.replica.recorder().decided_evidence(session) else { continue };
             frame.push(SessionEvidence { session, generation: repeated.generation, evidence });
             let times_sent = repeated.times_sent + 1;
             if times_sent < QUICK_REPEATS {
                 late.push_back((session, Repeated { due: now + REPEAT_MS, times_sent, ..repeated }));
             }
         }
-        self.send_findings(frame);
-    }
-
-    /// A member that has not been linked since this server started may run an earlier release.
-    fn all_read_verdicts(&self, state: &State) -> bool {
-        let membership = state.membership();
-        membership.members.keys().filter(|&&slot| slot != self.replica.slot()).all(|&slot| {
-            let links = self.links.values().filter(|link| membership.slot_of(link.server) == Some(slot));
-            links.max_by_key(|link| link.up).is_some_and(|link| link.version >= VERDICTS_VERSION)
-        })
+        send(frame, view, effects);
     }
 
     /// Repeats the findings of servers that have failed since, for a leader that has restarted too.
-    fn relay_findings(&mut self, state: &State) {
-        let linked = self
-            .links
-            .values()
-            .filter(|link| link.up)
-            .filter_map(|link| state.membership().slot_of(link.server));
-        let connected: Vec<Slot> = linked.chain([self.replica.slot()]).collect();
+    fn relay(&self, state: &State, view: &View<'_>, effects: &mut Effects) {
+        let linked = view.peers.links_up().filter_map(|(_, link)| state.membership().slot_of(link.server));
+        let connected: Vec<Slot> = linked.chain([view.replica.slot()]).collect();
         let is_disconnected =
             |session| state.session(session).is_some_and(|row| !connected.contains(&row.server));
-        let per_frame = self.findings_per_frame();
-        let orphaned: Vec<_> =
-            self.findings.all.orphaned(is_disconnected).take(RELAYED_FRAMES * per_frame).collect();
-        orphaned.chunks(per_frame).for_each(|frame| self.send_findings(frame.to_vec()));
-    }
-
-    fn send_findings(&mut self, all: Vec<SessionEvidence>) {
-        if all.is_empty() {
-            return;
-        }
-        let plain =
-            all.iter().map(|&found| SessionEvidence { evidence: found.evidence.without_verdict(), ..found });
-        let [plain, full] = [plain.collect(), all].map(|all| PeerFrame::Findings(all).encode());
-        for (&node, link) in self.links.iter().filter(|(_, link)| link.up && link.version >= EVIDENCE_VERSION)
-        {
-            let frame = if link.version >= VERDICTS_VERSION { &full } else { &plain };
-            self.effects.push(CoreEffect::Send { node, frame: frame.clone(), must_deliver: false });
-        }
-    }
-
-    fn findings_per_frame(&self) -> usize {
-        (self.settings.queue_bytes / FRAMES_IN_QUEUE / SessionEvidence::BYTES).clamp(1, MAX_PER_FRAME)
+        let per_frame = findings_per_frame(view);
+        let orphaned: Vec<_> = self.all.orphaned(is_disconnected).take(RELAYED_FRAMES * per_frame).collect();
+        orphaned.chunks(per_frame).for_each(|frame| send(frame.to_vec(), view, effects));
     }
 
     /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
-    pub(super) fn handle_findings(&mut self, all: Vec<SessionEvidence>, now: MonoTime) {
-        let state = self.replica.state().read();
+    pub(super) fn receive(&mut self, all: Vec<SessionEvidence>, view: &View<'_>, now: MonoTime) {
+        let state = view.replica.state().read();
         for found in all {
             match state.session(found.session) {
-                Some(_) => self.findings.all.add(found, now),
+                Some(_) => self.all.add(found, now),
                 None => {
-                    self.replica.recorder().adopt_verdict(found.session, found.generation, found.evidence)
+                    view.replica.recorder().adopt_verdict(found.session, found.generation, found.evidence)
                 }
             }
         }
     }
 
     /// Makes all findings due, for a server that has just connected.
-    pub(super) fn repeat_findings(&mut self) {
-        self.findings
-            .own
-            .values_mut()
-            .for_each(|repeated| (repeated.due, repeated.times_sent) = (MonoTime::ZERO, 0));
+    pub(super) fn linked(&mut self, server: Option<Slot>) {
+        if let Some(server) = server {
+            self.all.set_stopped(server, false);
+        }
+        self.own.values_mut().for_each(|repeated| (repeated.due, repeated.times_sent) = (MonoTime::ZERO, 0));
     }
 
     /// Returns the findings for the next frame, and drops those that need no repetition.
-    fn take_due_findings(&mut self, state: &State, now: MonoTime) -> Vec<SessionEvidence> {
-        let limit = self.findings_per_frame();
-        let SharedFindings { own, resume_at, .. } = &mut self.findings;
+    fn take_due(&mut self, state: &State, view: &View<'_>, now: MonoTime) -> Vec<SessionEvidence> {
+        let limit = findings_per_frame(view);
+        let SharedFindings { own, resume_at, .. } = self;
         let (mut due, mut finished) = (Vec::new(), Vec::new());
         let first = resume_at.take().unwrap_or(SessionId(i64::MIN));
         for (&session, repeated) in own.range_mut(first..).filter(|(_, repeated)| repeated.due <= now) {
@@ -211,7 +191,7 @@ impl Core {
                 finished.push(session);
                 continue;
             }
-            let evidence = match self.replica.recorder().evidence(session, generation) {
+            let evidence = match view.replica.recorder().evidence(session, generation) {
                 Some(evidence) if evidence.end == 0 || evidence.finding != Finding::None => evidence,
                 // The connection is from an earlier process, whose records are missing or out of date.
                 loaded => {
@@ -231,4 +211,32 @@ impl Core {
         }
         due
     }
+}
+
+/// A member that has not been linked since this server started may run an earlier release.
+fn all_read_verdicts(state: &State, view: &View<'_>) -> bool {
+    let membership = state.membership();
+    membership.members.keys().filter(|&&slot| slot != view.replica.slot()).all(|&slot| {
+        let links = view.peers.links().filter(|(_, link)| membership.slot_of(link.server) == Some(slot));
+        links
+            .max_by_key(|(_, link)| link.is_up)
+            .is_some_and(|(node, _)| view.peers.supports(node, VERDICTS_VERSION))
+    })
+}
+
+fn send(all: Vec<SessionEvidence>, view: &View<'_>, effects: &mut Effects) {
+    if all.is_empty() {
+        return;
+    }
+    let plain =
+        all.iter().map(|&found| SessionEvidence { evidence: found.evidence.without_verdict(), ..found });
+    let [plain, full] = [plain.collect(), all].map(|all| PeerFrame::Findings(all).encode());
+    for node in view.peers.up_with(EVIDENCE_VERSION) {
+        let frame = if view.peers.supports(node, VERDICTS_VERSION) { &full } else { &plain };
+        effects.send_encoded(node, frame.clone());
+    }
+}
+
+fn findings_per_frame(view: &View<'_>) -> usize {
+    (view.settings.queue_bytes / FRAMES_IN_QUEUE / SessionEvidence::BYTES).clamp(1, MAX_PER_FRAME)
 }

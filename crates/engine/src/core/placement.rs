@@ -1,16 +1,19 @@
-//! Transfers leadership on request, and when [`Succession`] finds a better leader; drains this server.
+//! Transfers leadership on request, and when [`Succession`] finds a better leader.
+//!
+//! Invariant: an automatic transfer for a better placement starts only while no other transfer is in progress.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ostler_replication::PeerProgress;
+use ostler_replication::{PeerProgress, Replicator};
 use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, ServerId, Term};
+use ostler_types::{NodeId, ServerId, Term};
 
-use super::{Core, CoreEffect, CoreNotice, Link};
-use crate::placement::{Move, MoveRefusal, Succession, TransferReason};
-use crate::service::{MemberService, ServiceView};
+use super::effects::{CoreNotice, Effects};
+use super::peers::Peers;
+use crate::placement::{Move, MoveRefusal, PlacementSettings, Succession, TransferReason};
+use crate::service::MemberService;
 
 /// Number of measurement intervals for which a handicap must last. It exceeds the time for which one pause affects the means.
 const HANDICAP_INTERVALS: u32 = 15;
@@ -25,8 +28,6 @@ const LONGEST_SUSPENSION_MS: Millis = Millis(64 * 60_000);
 const FIRST_PROBATION_MS: Millis = Millis(15_000);
 /// A leader that was silent for this long when it was replaced has failed. An election starts after 400 ms at the earliest.
 const FAILED_MS: Millis = Millis(350);
-/// A follower that has sent nothing for this long may have stopped. It reports every 100 ms.
-const RESPONSIVE_MS: Millis = Millis(500);
 /// Time without another serving server after which a drained one accepts clients. An election is shorter.
 const LAST_RESORT_MS: Millis = Millis(3_000);
 
@@ -66,10 +67,10 @@ pub(super) struct Placement {
     /// Each interval with a handicap, or with a preferred server, adds 1. Any other subtracts 2.
     handicapped: u32,
     outranked: u32,
-    pub(super) stopping_until: MonoTime,
+    stopping_until: MonoTime,
     /// The last suspension, as for a handicap.
     last_suspension: Option<Backoff>,
-    pub(super) placed_term: Term,
+    placed_term: Term,
     without_alternative_since: Option<MonoTime>,
     last_leader: Option<NodeId>,
     /// The last probation of each node that has failed as leader.
@@ -96,20 +97,31 @@ impl Placement {
     fn suspend(&mut self, now: MonoTime) {
         self.last_suspension = Some(Backoff::after(self.last_suspension, FIRST_SUSPENSION_MS, now));
     }
-}
 
-impl Link {
-    fn is_responsive(&self, now: MonoTime) -> bool {
-        now.since(self.heard) < RESPONSIVE_MS
+    /// Returns the last term whose leader an operator has chosen.
+    pub(super) fn placed_term(&self) -> Term {
+        self.placed_term
     }
-}
 
-impl Core {
-    /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
-    pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
-        let view = self.service_view(now);
-        let succession = self.succession(&view).ok_or(MoveRefusal::NotLeader)?;
-        if !self.replicator.may_propose() {
+    /// Keeps a successor of lower priority from returning leadership to this server, which is about to stop.
+    pub(super) fn begin_stopping(&mut self, now: MonoTime) {
+        self.stopping_until = now + TRANSFER_MS;
+    }
+
+    pub(super) fn is_stopping(&self, now: MonoTime) -> bool {
+        now < self.stopping_until
+    }
+
+    /// Starts a transfer of leadership to `server`, or to the best other voter.
+    pub(super) fn move_leader(
+        &mut self,
+        server: Option<ServerId>,
+        succession: &Succession<'_>,
+        settings: &PlacementSettings,
+        replicator: &mut Replicator,
+    ) -> Result<Move, MoveRefusal> {
+        let (view, now) = (succession.view, succession.view.at);
+        if !replicator.may_propose() {
             return Err(MoveRefusal::InProgress);
         }
         let refusal = |members: &mut dyn Iterator<Item = &MemberService>| {
@@ -131,168 +143,124 @@ impl Core {
             None => succession.best(succession.candidates()).ok_or_else(|| refusal(&mut others()))?,
         };
         if target.node == view.own {
-            self.placement.placed_term = self.replicator.term();
+            self.placed_term = replicator.term();
         } else {
-            self.transfer(target.node, TransferReason::Requested, now);
+            self.transfer(target.node, TransferReason::Requested, replicator, now);
         }
-        let handicap = succession.handicap_of(target).filter(|_| self.settings.placement.avoids_bad_leader);
+        let handicap = succession.handicap_of(target).filter(|_| settings.avoids_bad_leader);
         Ok(Move { server: target.server, handicap })
     }
 
-    /// Makes this server give up its clients and leadership, or reverses that. Returns `false`, without effect, if no other
-    /// server could take the clients.
-    pub fn set_drained(&mut self, is_drained: bool, now: MonoTime) -> bool {
-        let view = self.publish_service(now);
-        let slow = self.settings.placement.slow_request;
-        let own = view.member(view.own).map_or(Millis::ZERO, |own| own.report.times.total());
-        // A new leader goes by the reports, as it did a moment ago as a follower.
-        let is_healthy = |other: &MemberService| {
-            (other.fault.is_none() || self.awaits_first_answer(other, now))
-                && other.report.times.total() < slow.max(2 * own)
-        };
-        if is_drained && !self.settings.placement.is_drained && !view.alternatives().any(is_healthy) {
-            return false;
-        }
-        self.settings.placement.is_drained = is_drained;
-        self.publish_service(now);
-        self.send_service_report(now);
-        true
-    }
-
-    /// Transfers leadership to the best voter, before shutdown. Returns whether a transfer is in progress. Call repeatedly
-    /// until it returns `false`.
-    pub fn hand_over(&mut self) -> bool {
-        let now = self.stalls.due();
-        if !self.replicator.may_propose() {
-            return self.longest_log(now).is_some();
-        }
-        let Some(node) = self.any_successor(now) else { return false };
-        // A successor of lower priority must not return leadership to a server that is about to stop.
-        self.placement.stopping_until = now + TRANSFER_MS;
-        self.send_service_report(now);
-        self.replicator.transfer_leadership(node);
-        true
-    }
-
     /// Transfers leadership to a voter that `lines` list.
-    pub(super) fn transfer_to_listed(&mut self, lines: &ServerLines, now: MonoTime) {
-        let view = self.service_view(now);
-        let Some(succession) = self.succession(&view) else { return };
+    pub(super) fn transfer_to_listed(
+        &mut self,
+        lines: &ServerLines,
+        succession: &Succession<'_>,
+        replicator: &mut Replicator,
+        now: MonoTime,
+    ) {
         let listed = succession.candidates().filter(|member| lines.contains_key(&member.server));
         if let Some(member) = succession.best(listed)
-            && self.may_start_transfer()
+            && self.may_start_transfer(replicator)
         {
-            self.transfer(member.node, TransferReason::Unlisted, now);
+            self.transfer(member.node, TransferReason::Unlisted, replicator, now);
         }
     }
 
-    /// Returns the best candidate, or else the voter with the longest log.
-    pub(super) fn any_successor(&self, now: MonoTime) -> Option<NodeId> {
-        let longest = self.longest_log(now)?;
-        let view = self.service_view(now);
-        let best = self.succession(&view).and_then(|succession| succession.best(succession.candidates()));
-        Some(best.map_or(longest, |member| member.node))
+    pub(super) fn expire_transfer(&mut self, now: MonoTime) {
+        self.transfer.take_if(|transfer| transfer.until <= now);
     }
 
-    /// Returns the connected voter with the longest log, if this server leads.
-    fn longest_log(&self, now: MonoTime) -> Option<NodeId> {
-        // Raft clears `active` at each check of the quorum.
-        let is_running = |peer: &PeerProgress| {
-            let link = self.links.get(&peer.node);
-            link.is_some_and(|link| link.up && (peer.active || link.is_responsive(now)))
-        };
-        let voters = self.replicator.progress().into_iter().filter(|peer| peer.voter && is_running(peer));
-        Some(voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node)
-    }
-
-    fn succession<'v>(&self, view: &'v ServiceView) -> Option<Succession<'v>> {
-        let leader = view.member(view.own).filter(|_| self.replicator.is_leader())?;
-        let links = self.links.iter().filter(|(_, link)| link.is_responsive(view.at));
-        let responsive = links.map(|(&node, _)| node).collect();
-        let mut peers = self.replicator.progress();
-        peers.retain(|peer| !peer.in_snapshot && self.is_caught_up(peer.matched));
-        peers.sort_by_key(|peer| (peer.matched, Reverse(peer.node)));
-        let caught_up = peers.into_iter().map(|peer| peer.node).collect();
-        Some(Succession {
-            view,
-            leader,
-            responsive,
-            caught_up,
-            is_loaded: self.service.heavy_through.is_some(),
-        })
-    }
-
-    /// Whether a follower has all committed entries, or all that are older than a measurement interval or two.
-    fn is_caught_up(&self, matched: LogIndex) -> bool {
-        matched >= self.service.last_indexes[0].min(self.replicator.committed())
-    }
-
-    /// Call once in each measurement interval.
-    pub(super) fn place_leader(&mut self, view: &ServiceView) {
-        let now = view.at;
-        self.placement.transfer.take_if(|transfer| transfer.until <= now);
-        if self.leader.is_none() || self.membership.voters.len() < 2 {
-            return;
-        }
-        let Some(succession) = self.succession(view) else { return };
-        let health_counts = self.settings.placement.avoids_bad_leader;
-        let is_placed = view.members.iter().any(|member| member.report.placed_term == self.replicator.term());
+    /// Transfers leadership if another server has been better for long enough. The leader calls this once in each measurement interval.
+    pub(super) fn place_leader(
+        &mut self,
+        succession: &Succession<'_>,
+        is_reconfiguring: bool,
+        settings: &PlacementSettings,
+        replicator: &mut Replicator,
+    ) {
+        let (view, now) = (succession.view, succession.view.at);
+        let health_counts = settings.avoids_bad_leader;
+        let is_placed = view.members.iter().any(|member| member.report.placed_term == replicator.term());
         if is_placed {
             // The previous leader may restart.
-            self.placement.placed_term = self.replicator.term();
+            self.placed_term = replicator.term();
         }
         let lasting = |count: &mut u32, limit: u32, choice: Option<(NodeId, TransferReason)>| {
             *count = if choice.is_some() { (*count + 1).min(limit) } else { count.saturating_sub(2) };
             choice.filter(|_| *count == limit)
         };
         let healthier = succession.healthier().filter(|_| health_counts);
-        let healthier = lasting(&mut self.placement.handicapped, HANDICAP_INTERVALS, healthier);
+        let healthier = lasting(&mut self.handicapped, HANDICAP_INTERVALS, healthier);
         let preferred = succession.preferred(health_counts).filter(|_| !is_placed);
-        let preferred = lasting(&mut self.placement.outranked, PRIORITY_INTERVALS, preferred);
+        let preferred = lasting(&mut self.outranked, PRIORITY_INTERVALS, preferred);
         if let Some((node, reason)) = succession.instead_of_unwilling().or(healthier).or(preferred)
-            && self.may_start_transfer()
-            && !self.reconfiguring.is_in_progress
+            && self.may_start_transfer(replicator)
+            && !is_reconfiguring
         {
-            self.transfer(node, reason, now);
+            self.transfer(node, reason, replicator, now);
         }
     }
 
-    fn may_start_transfer(&self) -> bool {
-        self.placement.transfer.is_none() && self.replicator.may_propose()
+    fn may_start_transfer(&self, replicator: &Replicator) -> bool {
+        self.transfer.is_none() && replicator.may_propose()
     }
 
-    pub(super) fn transfer(&mut self, to: NodeId, reason: TransferReason, now: MonoTime) {
-        self.placement.transfer =
-            Some(Transfer { to, term: self.replicator.term(), reason, until: now + TRANSFER_MS });
-        self.replicator.transfer_leadership(to);
+    pub(super) fn transfer(
+        &mut self,
+        to: NodeId,
+        reason: TransferReason,
+        replicator: &mut Replicator,
+        now: MonoTime,
+    ) {
+        self.transfer = Some(Transfer { to, term: replicator.term(), reason, until: now + TRANSFER_MS });
+        replicator.transfer_leadership(to);
     }
 
     /// Puts the previous leader on probation if it has failed. It cannot do that itself, as it does for a handicap.
-    pub(super) fn note_failed_leader(&mut self, leader: NodeId, now: MonoTime) {
-        let Some(previous) = self.placement.last_leader.replace(leader).filter(|&it| it != leader) else {
+    fn note_failed_leader(&mut self, leader: NodeId, peers: &Peers, now: MonoTime) {
+        let Some(previous) = self.last_leader.replace(leader).filter(|&it| it != leader) else {
             return;
         };
-        if self.links.get(&previous).is_some_and(|link| !link.up || now.since(link.heard) >= FAILED_MS) {
-            let failed = &mut self.placement.failed_leaders;
+        if peers.link(previous).is_some_and(|link| !link.is_up || now.since(link.heard) >= FAILED_MS) {
+            let failed = &mut self.failed_leaders;
             failed.retain(|_, probation| probation.is_recent(now));
             failed.insert(previous, Backoff::after(failed.get(&previous).copied(), FIRST_PROBATION_MS, now));
         }
     }
 
     /// Call when a leader has become known.
-    pub(super) fn finish_transfer(&mut self, leader: NodeId, term: Term, now: MonoTime) {
-        (self.placement.handicapped, self.placement.outranked) = (0, 0);
-        let transfer = self.placement.transfer.take_if(|transfer| transfer.term < term);
+    pub(super) fn leader_known(
+        &mut self,
+        leader: NodeId,
+        term: Term,
+        peers: &Peers,
+        effects: &mut Effects,
+        now: MonoTime,
+    ) {
+        self.note_failed_leader(leader, peers, now);
+        (self.handicapped, self.outranked) = (0, 0);
+        let transfer = self.transfer.take_if(|transfer| transfer.term < term);
         let Some(Transfer { reason, .. }) = transfer.filter(|transfer| transfer.to == leader) else { return };
         match reason {
-            TransferReason::Requested => self.placement.placed_term = term,
+            TransferReason::Requested => self.placed_term = term,
             TransferReason::Handicap(_) | TransferReason::Disk | TransferReason::Unlisted => {
-                self.placement.suspend(now)
+                self.suspend(now)
             }
             TransferReason::Drained | TransferReason::Priority => {}
         }
-        if let Some(link) = self.links.get(&leader) {
-            self.effects.push(CoreEffect::Notice(CoreNotice::Transferred { to: link.server, term, reason }));
+        if let Some(link) = peers.link(leader) {
+            effects.notice(CoreNotice::Transferred { to: link.server, term, reason });
         }
     }
+}
+
+/// Returns the connected voter with the longest log, if this server leads.
+pub(super) fn longest_log(replicator: &Replicator, peers: &Peers, now: MonoTime) -> Option<NodeId> {
+    // Raft clears `active` at each check of the quorum.
+    let is_running = |peer: &PeerProgress| {
+        peers.link(peer.node).is_some_and(|link| link.is_up && (peer.active || link.is_responsive(now)))
+    };
+    let voters = replicator.progress().into_iter().filter(|peer| peer.voter && is_running(peer));
+    Some(voters.max_by_key(|peer| (peer.matched, Reverse(peer.node)))?.node)
 }

@@ -1,59 +1,61 @@
-//! Passes commands to the leader, and there through the fair schedule into the log (decision 20).
+//! Passes commands through the fair schedule (decision 20) into the entries that the leader proposes (decision 18).
+//!
+//! Invariants:
+//! * No command outlasts a change of the leader or the term here. Its server forwards it again.
+//! * A session whose resume waits in the schedule counts as heard, so that no expiry overtakes the resume.
 
 use bytes::Bytes;
-use ostler_fairness::{Run, SessionWork, Ticket, Tickets};
-use ostler_types::SessionId;
-use ostler_types::threshold::scaled;
-use ostler_types::time::MonoTime;
+use ostler_fairness::{LogSchedule, Run, SessionWork};
+use ostler_replication::{LogEntry, ProposeError, Replicator};
+use ostler_tree::Command;
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{LogIndex, SessionId};
 
-use super::Core;
-use crate::command::{session_taken_by, split_commands};
-use crate::peer::{FAIRNESS_VERSION, PeerFrame, REFUSALS_VERSION, SESSION_WORK_VERSION};
+use super::durability::PendingRounds;
+use super::slow_commits::{CommitTimer, OVERDUE_MS, STALLED_MS};
+use super::view::View;
+use crate::SharedState;
+use crate::batch::{Batch, BatchBuilder};
+use crate::command::{CommandBuffer, session_taken_by, split_commands};
+use crate::group_commit::GroupCommit;
+use crate::leader::{EXPIRIES, Leader};
 
-/// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
-const FORWARD_BYTES: usize = 1 << 20;
-/// Bytes of commands that are forwarded but not yet applied. A larger run is sent alone.
-const FORWARD_WINDOW_BYTES: usize = 8 << 20;
+/// Maximum number of rounds that are neither durable nor committed. At the limit, further commands accumulate into one entry.
+const MAX_ROUNDS_IN_FLIGHT: usize = 2;
+/// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
+const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 
-impl Core {
-    /// Forwards this server's new commands: to its own schedule if it leads, otherwise to the leader.
-    pub(super) fn forward_commands(&mut self, now: MonoTime) {
-        if !self.can_forward || !self.replica.has_new_commands() {
-            return;
-        }
-        if self.replicator.is_leader() {
-            while let Some(run) = self.replica.next_to_forward(usize::MAX) {
-                self.schedule(run, now);
-            }
-            return;
-        }
-        let (Some(leader), term) = self.known else { return };
-        let version = self.peer_version(leader);
-        // An older leader would let its expiries overtake the handshakes in its queue.
-        let is_understood = |ticket: &Ticket| match SessionWork::of(ticket.class) {
-            Some(SessionWork::Open | SessionWork::Resume) => version >= SESSION_WORK_VERSION,
-            _ => version >= FAIRNESS_VERSION,
-        };
-        // Overflowing the send queue would break the link, and break it again after every reconnect.
-        let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
-        let mut next = self.replica.next_to_forward(window);
-        while next.is_some() {
-            let (mut commands, mut tickets) = (Vec::new(), Tickets::default());
-            while let Some(run) = next.take_if(|run| {
-                commands.is_empty() || commands.len() + run.commands.len() <= scaled(FORWARD_BYTES)
-            }) {
-                if let Some(ticket) = run.ticket.filter(is_understood) {
-                    tickets.add(commands.len()..commands.len() + run.commands.len(), ticket);
-                }
-                commands.extend_from_slice(&run.commands);
-                next = self.replica.next_to_forward(window);
-            }
-            self.send(leader, &PeerFrame::Forward { term, commands: commands.into(), tickets }, true);
-        }
+#[derive(Default)]
+pub(super) struct Proposer {
+    /// Writes that wait for their share of the log.
+    schedule: LogSchedule<Bytes>,
+    /// Commands that wait to be proposed.
+    batch: BatchBuilder,
+    /// Number of this term's commands that are applied. The schedule's positions count commands.
+    applied_commands: u64,
+    /// Commands that were committed while this server led, since the statistics were reset.
+    commits: u64,
+    group_commit: GroupCommit,
+    commit_timer: CommitTimer,
+    /// Whether this iteration proposes, however many rounds are in flight. That includes expiries, which would otherwise wait for as
+    /// long as resumes keep arriving.
+    must_propose: bool,
+}
+
+impl Proposer {
+    pub(super) fn leader_changed(&mut self, commit_latency: Millis, now: MonoTime) {
+        self.batch.clear();
+        self.schedule = LogSchedule::with_latency(commit_latency, now);
+        (self.applied_commands, self.commit_timer, self.must_propose) = Default::default();
     }
 
     /// Takes commands for the log. Those of an older release have no tickets, and keep their order as its servers require.
-    pub(super) fn schedule(&mut self, Run { ticket, commands }: Run, now: MonoTime) {
+    pub(super) fn submit(
+        &mut self,
+        Run { ticket, commands }: Run,
+        leader: Option<&mut Leader>,
+        now: MonoTime,
+    ) {
         let resumes = ticket.filter(|it| SessionWork::of(it.class) == Some(SessionWork::Resume));
         let resumes = resumes.map(|ticket| (ticket.stream, commands.clone()));
         let mut append = |commands: Bytes| self.batch.append(&commands);
@@ -63,44 +65,170 @@ impl Core {
         }
         // An expiry could overtake a resume that waits.
         if let Some((_, commands)) = resumes.filter(|(stream, _)| self.schedule.is_queued(*stream))
-            && let Some(leader) = &mut self.leader
+            && let Some(leader) = leader
         {
             let sessions = split_commands(&commands).filter_map(session_taken_by);
             sessions.for_each(|session| leader.expiry.touch(session, now));
         }
     }
 
-    pub(super) fn release_writes(&mut self, now: MonoTime) {
-        let fan_out = &self.settings.ensemble.sharing().fan_out;
-        let is_linked = |node| self.links.get(&node).is_some_and(|link| link.up);
+    /// Takes the leader's own commands and its expiries.
+    pub(super) fn collect(&mut self, leader: &mut Leader, state: &SharedState, now: MonoTime) {
+        leader.collect_own(&mut self.batch);
+        for expiries in leader.take_expiries(state) {
+            self.submit(expiries, Some(leader), now);
+            // Proposing these as a second round fills the disk queue, which blocks further expiries while the disk is stalled.
+            self.batch.mark_urgent();
+        }
+    }
+
+    /// Puts a command ahead of those that are about to be proposed.
+    pub(super) fn prepend(&mut self, command: &Command<'_>) {
+        let mut buffer = CommandBuffer::default();
+        buffer.push_command(command);
+        self.batch.prepend(&buffer.take_bytes());
+    }
+
+    #[inline]
+    pub(super) fn release_writes(&mut self, view: &View<'_>, now: MonoTime) {
+        let fan_out = &view.settings.ensemble.sharing().fan_out;
         let peers = || {
-            self.replicator.progress().into_iter().filter(|peer| is_linked(peer.node) && !peer.in_snapshot)
+            view.replicator
+                .progress()
+                .into_iter()
+                .filter(|peer| view.peers.is_up(peer.node) && !peer.in_snapshot)
         };
         let watching = || peers().filter(|peer| fan_out.has_watchers(peer.node));
         self.schedule.delivered(|| watching().map(|peer| peer.received).min(), now);
         self.schedule.release(now, |commands| self.batch.append(&commands));
     }
 
-    pub(super) fn share_watched_paths(&mut self, now: MonoTime) {
-        if let Some(paths) = self.settings.ensemble.sharing().fan_out.poll(now) {
-            self.broadcast(FAIRNESS_VERSION, &PeerFrame::Watched(paths));
+    pub(super) fn release_resumes(&mut self, now: MonoTime) {
+        self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
+    }
+
+    /// Proposes resumes without waiting for an overdue commit. Returns the uncommitted index up to which a majority has the log in memory,
+    /// if that decides their outcome. Call on every tick.
+    pub(super) fn expedite_resumes(
+        &mut self,
+        replicator: &mut Replicator,
+        now: MonoTime,
+    ) -> Option<LogIndex> {
+        let committed = replicator.committed();
+        let waited = self.commit_timer.observe(committed, replicator.last_index(), now);
+        if waited < OVERDUE_MS || !self.schedule.has_resumes() {
+            return None;
+        }
+        if waited >= STALLED_MS {
+            self.release_resumes(now);
+        }
+        self.must_propose = !replicator.is_backlog_full();
+        // Until the term has a committed entry, an expiry in the log of an earlier leader can still take effect.
+        if !replicator.has_committed_in_term() {
+            return None;
+        }
+        replicator.request_receipts().filter(|&index| index > committed)
+    }
+
+    pub(super) fn are_commits_slow(&self, now: MonoTime) -> bool {
+        self.commit_timer.is_slow(now)
+    }
+
+    /// Whether Raft and the disk can accept another entry now.
+    fn may_propose(&self, replicator: &Replicator, rounds: &PendingRounds) -> bool {
+        replicator.may_propose()
+            && (rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT || self.must_propose)
+            && !is_held_by_own_disk(replicator)
+    }
+
+    /// Whether an expiry that is decided now would be proposed soon.
+    pub(super) fn takes_expiries(&self, replicator: &Replicator, rounds: &PendingRounds) -> bool {
+        self.may_propose(replicator, rounds) && !self.schedule.is_queued(EXPIRIES)
+    }
+
+    /// Returns whether the caller must [propose](Self::propose) now.
+    #[inline]
+    pub(super) fn take_due(
+        &mut self,
+        replicator: &Replicator,
+        rounds: &PendingRounds,
+        now: MonoTime,
+    ) -> bool {
+        self.group_commit.set_time(now.get() * 1_000);
+        let is_due = self.group_commit.is_due(rounds.in_flight(), &self.batch);
+        let may_propose = !self.batch.is_empty() && self.may_propose(replicator, rounds);
+        let is_forced = std::mem::take(&mut self.must_propose);
+        may_propose && (is_due || is_forced)
+    }
+
+    pub(super) fn propose(&mut self, replicator: &mut Replicator, time_ms: i64, witnessed_ms: Option<i64>) {
+        let entries = self.batch.take(MAX_PROPOSAL_BYTES, time_ms, witnessed_ms);
+        self.group_commit.proposed(&self.batch);
+        match replicator.propose(entries) {
+            // No bookkeeping is needed: at apply time, a command's key identifies the waiting client.
+            Ok(_) => {}
+            Err(ProposeError::NotLeader | ProposeError::Dropped) => {
+                unreachable!("a leader that is not handing over, and sets no limit, takes proposals")
+            }
         }
     }
 
-    /// Reports the use of tenants, and on the leader the sessions that were slowed, to all servers.
-    pub(super) fn share_load(&mut self, now: MonoTime) {
-        let (usage, refused) = self.settings.ensemble.sharing().meters.take_reports(now);
-        if !usage.is_empty() {
-            self.broadcast(FAIRNESS_VERSION, &PeerFrame::Usage(usage));
-        }
-        if !refused.is_empty() {
-            self.broadcast(REFUSALS_VERSION, &PeerFrame::Refused(refused));
-        }
-        let waits = self.schedule.take_waits(now).into_iter();
-        let waits: Vec<_> = waits.map(|(stream, waited)| (SessionId(stream.cast_signed()), waited)).collect();
-        if !waits.is_empty() {
-            self.replica.publish_waits(&waits);
-            self.broadcast(FAIRNESS_VERSION, &PeerFrame::Waits(waits));
-        }
+    /// Handles the apply of an entry that this server has proposed in the current term.
+    pub(super) fn applied(&mut self, entry: &LogEntry, now: MonoTime) {
+        // The entry that opens a term has no commands.
+        let commands = Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
+        self.commits += commands;
+        self.applied_commands += commands;
+        self.schedule.applied(self.applied_commands, entry.index, now);
     }
+
+    pub(super) fn set_timing(&mut self, now_us: u64, write_us: u64) {
+        self.group_commit.set_time(now_us);
+        self.group_commit.set_write_time(write_us);
+    }
+
+    /// Returns the time in microseconds at which collected commands stop waiting for more.
+    pub(super) fn holds_until_us(&self) -> Option<u64> {
+        self.group_commit.holds_until()
+    }
+
+    pub(super) fn next_deadline(&self, replicator: &Replicator, rounds: &PendingRounds) -> Option<MonoTime> {
+        let proposal = self.holds_until_us().map(|at| MonoTime(at.div_ceil(1_000)));
+        let pace = rounds.next_overtake().filter(|_| replicator.is_disk_behind() && !self.batch.is_empty());
+        [proposal, pace, self.schedule.next_deadline()].into_iter().flatten().min()
+    }
+
+    /// Takes the times for which sessions have waited in the schedule.
+    pub(super) fn take_waits(&mut self, now: MonoTime) -> Vec<(SessionId, Millis)> {
+        let waits = self.schedule.take_waits(now).into_iter();
+        waits.map(|(stream, waited)| (SessionId(stream.cast_signed()), waited)).collect()
+    }
+
+    pub(super) fn batch(&self) -> &BatchBuilder {
+        &self.batch
+    }
+
+    pub(super) fn commits(&self) -> u64 {
+        self.commits
+    }
+
+    pub(super) fn reset_statistics(&mut self) {
+        self.commits = 0;
+        self.batch.reset_proposals();
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn schedule(&self) -> &LogSchedule<Bytes> {
+        &self.schedule
+    }
+
+    #[cfg(test)]
+    pub(super) fn batch_mut(&mut self) -> &mut BatchBuilder {
+        &mut self.batch
+    }
+}
+
+/// Whether this server is as far ahead of its disk as it may be.
+pub(super) fn is_held_by_own_disk(replicator: &Replicator) -> bool {
+    replicator.is_backlog_full() && replicator.is_disk_behind()
 }

@@ -1,18 +1,28 @@
 //! Measures this server's service, and exchanges the results with the other servers.
 
-use std::sync::Arc;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
+use ostler_recorder::STALL_MS;
 use ostler_replication::{LogEntry, PeerProgress};
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, Link, STALL_MS};
+use super::disk_lags::DiskLags;
+use super::durability::PendingRounds;
+use super::effects::Effects;
+use super::peers::Peers;
+use super::placement::{Placement, longest_log};
+use super::view::View;
 use crate::peer::{PeerFrame, SERVICE_VERSION};
 use crate::pending::ChunkRef;
+use crate::placement::Succession;
 use crate::service::{
-    Degradation, Echo, Gauge, MemberService, Presence, RoundTrip, RoundTrips, ServiceFrame, ServiceReport,
-    ServiceTimes, ServiceView, Timer,
+    Echo, Gauge, MemberService, Presence, RoundTrip, RoundTrips, ServiceFrame, ServiceReport, ServiceTimes,
+    ServiceView, Timer,
 };
+use crate::stalls::StallDetector;
 
 /// Interval of the measurements, of the decisions that depend on them, and of an idle server's reports.
 const INTERVAL_MS: Millis = Millis(1_000);
@@ -28,18 +38,18 @@ const HEAVY_DELAY_MS: Millis = Millis(50);
 
 /// The timers of the stages that depend on the leader.
 #[derive(Debug, Default)]
-pub(super) struct QuorumTimers {
+struct QuorumTimers {
     write: Timer<ChunkRef>,
     commit: Timer<LogIndex>,
     /// From a report or a confirmation round until the resulting commit index is applied.
-    pub(super) confirmation: Gauge,
+    confirmation: Gauge,
     /// The time at which the leader became known.
-    pub(super) since: MonoTime,
+    since: MonoTime,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Measurements {
-    pub(super) quorum: QuorumTimers,
+    quorum: QuorumTimers,
     apply: Timer<LogIndex>,
     input: Gauge,
     output: Gauge,
@@ -52,19 +62,21 @@ pub(super) struct Measurements {
     /// Bytes appended to the log in this interval.
     appended: usize,
     /// The last entry of the last interval with heavy replication, until all responsive servers have received it.
-    pub(super) heavy_through: Option<LogIndex>,
+    heavy_through: Option<LogIndex>,
     /// The end of the log at the ends of the last two intervals, the older first.
-    pub(super) last_indexes: [LogIndex; 2],
+    last_indexes: [LogIndex; 2],
     times: ServiceTimes,
     weak_since: Option<MonoTime>,
     last_tick: MonoTime,
     next_interval: MonoTime,
     next_report: MonoTime,
+    links: BTreeMap<NodeId, PeerService>,
+    disk_lags: DiskLags,
 }
 
 /// The reports on one link.
 #[derive(Debug, Default)]
-pub(super) struct PeerService {
+struct PeerService {
     /// The last report, which may be from an earlier link.
     report: ServiceReport,
     /// The sender's clock in the last frame, and the time of its arrival.
@@ -74,28 +86,36 @@ pub(super) struct PeerService {
     round_trip: Option<RoundTrip>,
 }
 
-impl PeerService {
-    pub(super) fn new(previous: Option<Link>, now: MonoTime) -> PeerService {
-        let report = previous.map(|link| link.service.report).unwrap_or_default();
-        PeerService { report, linked: now, ..PeerService::default() }
+impl Measurements {
+    pub(super) fn linked(&mut self, node: NodeId, now: MonoTime) {
+        let report = self.links.remove(&node).map(|peer| peer.report).unwrap_or_default();
+        self.links.insert(node, PeerService { report, linked: now, ..PeerService::default() });
+        self.report_soon();
     }
-}
 
-impl Link {
-    fn presence(&self, now: MonoTime) -> Presence {
-        if !self.up {
+    fn presence(&self, node: NodeId, peers: &Peers, now: MonoTime) -> Presence {
+        let last = self.links.get(&node).and_then(|peer| peer.last);
+        if !peers.is_up(node) {
             Presence::Unreachable
-        } else if self.version < SERVICE_VERSION {
+        } else if !peers.supports(node, SERVICE_VERSION) {
             Presence::Older
-        } else if self.service.last.is_some_and(|(_, arrival)| now.since(arrival) < REPORT_TTL_MS) {
+        } else if last.is_some_and(|(_, arrival)| now.since(arrival) < REPORT_TTL_MS) {
             Presence::Reporting
         } else {
             Presence::Silent
         }
     }
-}
 
-impl Measurements {
+    fn reporting(&self, peers: &Peers, now: MonoTime) -> impl Iterator<Item = (NodeId, &PeerService)> {
+        let all = self.links.iter().map(|(&node, peer)| (node, peer));
+        all.filter(move |&(node, _)| self.presence(node, peers, now) == Presence::Reporting)
+    }
+
+    /// Records the time from a report or a confirmation round until its commit index was applied.
+    pub(super) fn confirmed(&mut self, took: Millis) {
+        self.quorum.confirmation.record(took);
+    }
+
     pub(super) fn submitted(&mut self, entries: &[LogEntry], now: MonoTime) {
         self.writing_since.get_or_insert(now);
         self.appended += entries.iter().map(|entry| entry.data.len()).sum::<usize>();
@@ -120,220 +140,265 @@ impl Measurements {
     pub(super) fn report_soon(&mut self) {
         self.next_report = MonoTime::ZERO;
     }
-}
 
-impl Core {
     /// Times the last write to the disk. Call this before the next round is submitted.
-    pub(super) fn observe_disk(&mut self, now: MonoTime) {
-        let service = &mut self.service;
-        if std::mem::take(&mut service.has_persisted)
-            && let Some(since) = service.writing_since.take()
+    pub(super) fn observe_disk(&mut self, rounds: &PendingRounds, now: MonoTime) {
+        if std::mem::take(&mut self.has_persisted)
+            && let Some(since) = self.writing_since.take()
         {
-            service.disk.record(now.since(since));
+            self.disk.record(now.since(since));
             // The rounds that have waited meanwhile are written together.
-            service.writing_since = self.rounds.oldest().map(|_| now);
+            self.writing_since = rounds.oldest().map(|_| now);
         }
     }
 
     /// Follows entries and commands through their stages. Call this at the end of each iteration.
-    pub(super) fn observe_stages(&mut self, now: MonoTime) {
+    #[inline]
+    pub(super) fn observe_stages(&mut self, applied: LogIndex, view: &View<'_>, now: MonoTime) {
         // The replay of the log delays no request.
-        if !self.replica.is_registered() {
+        if !view.replica.is_registered() {
             return;
         }
-        let (last, committed) = (self.replicator.last_index(), self.replicator.committed());
-        let (service, pending) = (&mut self.service, self.replica.pending_commands());
-        service.quorum.write.observe(pending.newest(), |chunk| pending.contains(chunk), now);
-        service.quorum.commit.observe(last, |index| committed < index && index <= last, now);
-        service.apply.observe(committed, |index| self.applied < index, now);
+        let (last, committed) = (view.replicator.last_index(), view.replicator.committed());
+        let pending = view.replica.pending_commands();
+        self.quorum.write.observe(pending.newest(), |chunk| pending.contains(chunk), now);
+        self.quorum.commit.observe(last, |index| committed < index && index <= last, now);
+        self.apply.observe(committed, |index| applied < index, now);
     }
 
-    /// Call on every tick.
-    pub(super) fn measure_service(&mut self, now: MonoTime) {
-        let service = &mut self.service;
-        service.last_tick = now;
-        if self.replica.has_unread_results() {
-            service.unread_since.get_or_insert(now);
+    /// Returns whether the interval must be [closed](Self::close_interval).
+    pub(super) fn tick(&mut self, view: &View<'_>, now: MonoTime) -> bool {
+        self.last_tick = now;
+        if view.replica.has_unread_results() {
+            self.unread_since.get_or_insert(now);
         } else {
-            service.output.record(now.since(service.unread_since.take().unwrap_or(now)));
+            self.output.record(now.since(self.unread_since.take().unwrap_or(now)));
         }
-        let is_new_interval = now >= self.service.next_interval;
-        if is_new_interval {
-            self.close_interval(now);
-            let view = self.publish_service(now);
-            self.place_leader(&view);
-        } else if self.service.next_report == MonoTime::ZERO || self.observe_catch_up(now) {
-            self.publish_service(now);
-        }
-        if is_new_interval || now >= self.service.next_report {
-            self.send_service_report(now);
-        }
+        now >= self.next_interval
     }
 
-    fn close_interval(&mut self, now: MonoTime) {
-        let unread = now.since(self.contact.heard_through(now)).saturating_sub(INPUT_SLACK_MS);
-        let is_serving = self.replica.is_registered();
-        let service = &mut self.service;
-        service.next_interval = now + INTERVAL_MS;
-        service.input.record(if is_serving { unread } else { Millis::ZERO });
-        let unconfirmed = now.since(self.lease.contact().max(service.quorum.since));
+    /// Returns whether the published view must be replaced before the interval ends.
+    pub(super) fn poll_change(&mut self, view: &View<'_>, now: MonoTime) -> bool {
+        self.next_report == MonoTime::ZERO || self.disk_lags.observe_catch_up(view, now)
+    }
+
+    pub(super) fn is_report_due(&self, now: MonoTime) -> bool {
+        now >= self.next_report
+    }
+
+    /// `heard_through` is the time up to which all frontends have read their input.
+    pub(super) fn close_interval(&mut self, heard_through: MonoTime, view: &View<'_>, now: MonoTime) {
+        let unread = now.since(heard_through).saturating_sub(INPUT_SLACK_MS);
+        let is_serving = view.replica.is_registered();
+        self.next_interval = now + INTERVAL_MS;
+        self.input.record(if is_serving { unread } else { Millis::ZERO });
+        let unconfirmed = now.since(view.lease.contact().max(self.quorum.since));
         let confirmation =
-            service.quorum.confirmation.close(if is_serving { unconfirmed } else { Millis::ZERO }, now);
-        let fsync_age = service.writing_since.map_or(Millis::ZERO, |since| now.since(since));
-        let apply = service.apply.close(now);
-        service.times = ServiceTimes {
-            write: service.quorum.write.close(now),
-            scheduling: self.settings.ensemble.scheduling_delay(),
-            input: service.input.close(Millis::ZERO, now),
-            disk: service.disk.close(fsync_age, now),
+            self.quorum.confirmation.close(if is_serving { unconfirmed } else { Millis::ZERO }, now);
+        let fsync_age = self.writing_since.map_or(Millis::ZERO, |since| now.since(since));
+        let apply = self.apply.close(now);
+        self.times = ServiceTimes {
+            write: self.quorum.write.close(now),
+            scheduling: view.settings.ensemble.scheduling_delay(),
+            input: self.input.close(Millis::ZERO, now),
+            disk: self.disk.close(fsync_age, now),
             fsync_age,
-            quorum: service.quorum.commit.close(now).max(confirmation.saturating_sub(apply)),
+            quorum: self.quorum.commit.close(now).max(confirmation.saturating_sub(apply)),
             apply,
-            output: service.output.close(now.since(service.unread_since.unwrap_or(now)), now),
+            output: self.output.close(now.since(self.unread_since.unwrap_or(now)), now),
         };
         for link in self.links.values_mut() {
-            link.service.round_trip = link.service.samples.close(now);
+            link.round_trip = link.samples.close(now);
         }
 
-        self.disk_lags.close_interval(self.replicator.committed());
-        let last = self.replicator.last_index();
-        service.last_indexes = [service.last_indexes[1], last];
-        let ServiceTimes { input, output, .. } = service.times;
-        if std::mem::take(&mut service.appended) >= HEAVY_BYTES
-            || apply.max(input).max(output) >= HEAVY_DELAY_MS
+        self.disk_lags.close_interval(view.replicator.committed());
+        let last = view.replicator.last_index();
+        self.last_indexes = [self.last_indexes[1], last];
+        let ServiceTimes { input, output, .. } = self.times;
+        if std::mem::take(&mut self.appended) >= HEAVY_BYTES || apply.max(input).max(output) >= HEAVY_DELAY_MS
         {
-            service.heavy_through = Some(last);
+            self.heavy_through = Some(last);
         } else {
-            let is_reporting =
-                |node| self.links.get(&node).is_some_and(|link| link.presence(now) == Presence::Reporting);
+            let is_reporting = |node| self.presence(node, view.peers, now) == Presence::Reporting;
             let peers =
-                self.replicator.progress().into_iter().filter(|peer| peer.voter && is_reporting(peer.node));
+                view.replicator.progress().into_iter().filter(|peer| peer.voter && is_reporting(peer.node));
             let received = peers.map(|peer| peer.received).min().unwrap_or(last);
-            service.heavy_through.take_if(|index| received >= last.min(*index));
+            self.heavy_through.take_if(|index| received >= last.min(*index));
         }
     }
 
     /// Estimates the time that a commit takes if this server leads, from the round trips and the disks of a majority.
-    pub(super) fn least_commit_latency(&self) -> Millis {
-        let links =
-            self.membership.voters.iter().filter_map(|node| self.links.get(node).filter(|link| link.up));
-        let others =
-            links.filter_map(|link| Some(link.service.round_trip?.shortest + link.service.report.times.disk));
-        let mut latencies: Vec<Millis> = others.chain([self.service.times.disk]).collect();
+    pub(super) fn least_commit_latency(&self, peers: &Peers) -> Millis {
+        let linked =
+            peers.voters().iter().filter(|&&node| peers.is_up(node)).filter_map(|node| self.links.get(node));
+        let others = linked.filter_map(|peer| Some(peer.round_trip?.shortest + peer.report.times.disk));
+        let mut latencies: Vec<Millis> = others.chain([self.times.disk]).collect();
         latencies.sort_unstable();
-        latencies[(self.membership.voters.len() / 2).min(latencies.len() - 1)]
-    }
-
-    /// Whether the link to a node is up, and has recently delivered something.
-    pub(super) fn is_heard(&self, node: NodeId, now: MonoTime) -> bool {
-        self.links.get(&node).is_some_and(|link| link.up && now.since(link.heard) < REPORT_TTL_MS)
+        latencies[Quorum::of(peers.voters().len()).size().min(latencies.len()) - 1]
     }
 
     /// Returns the progress of the other nodes for monitoring. Raft clears `active` at each check of the quorum, so the links
     /// decide it here.
-    pub(super) fn steady_progress(&self) -> Vec<PeerProgress> {
-        let mut peers = self.replicator.progress();
-        peers.iter_mut().for_each(|peer| peer.active = self.is_heard(peer.node, self.service.last_tick));
+    pub(super) fn steady_progress(&self, view: &View<'_>) -> Vec<PeerProgress> {
+        let mut peers = view.replicator.progress();
+        peers.iter_mut().for_each(|peer| peer.active = view.peers.is_heard(peer.node, self.last_tick));
         peers
     }
 
-    fn own_report(&self, now: MonoTime) -> ServiceReport {
-        let settings = &self.settings.placement;
-        let linked = self.links.iter().filter(|(_, link)| link.presence(now) == Presence::Reporting);
+    fn own_report(&self, placement: &Placement, view: &View<'_>, now: MonoTime) -> ServiceReport {
+        let settings = &view.settings.placement;
+        let linked = self.reporting(view.peers, now);
         ServiceReport {
             priority: settings.priority,
             zone: settings.zone.clone().unwrap_or_default(),
             cpu_limit: settings.cpu_limit.unwrap_or(0),
-            is_serving: self.is_serving()
-                && now >= self.placement.stopping_until
-                && self.lease.has_recent_contact(now)
-                && !self.lease.is_out_of_space()
-                && !self.replicator.is_backlog_full(),
+            is_serving: view.is_serving
+                && !placement.is_stopping(now)
+                && view.lease.has_recent_contact(now)
+                && !view.lease.is_out_of_space()
+                && !view.replicator.is_backlog_full(),
             is_drained: settings.is_drained,
-            is_suspended: self.placement.is_suspended(now),
-            placed_term: self.placement.placed_term,
-            times: self.service.times,
-            round_trips: linked.filter_map(|(&node, link)| Some((node, link.service.round_trip?))).collect(),
+            is_suspended: placement.is_suspended(now),
+            placed_term: placement.placed_term(),
+            times: self.times,
+            round_trips: linked.filter_map(|(node, link)| Some((node, link.round_trip?))).collect(),
         }
     }
 
-    pub(super) fn service_view(&self, now: MonoTime) -> ServiceView {
-        let (own, state) = (self.replicator.node_id(), self.replica.state().read());
+    pub(super) fn service_view(&self, placement: &Placement, view: &View<'_>, now: MonoTime) -> ServiceView {
+        let (own, state) = (view.replicator.node_id(), view.replica.state().read());
         let member = |(node, votes): (NodeId, bool)| {
             let (presence, report) = match self.links.get(&node) {
-                _ if node == own => (Presence::Reporting, self.own_report(now)),
+                _ if node == own => (Presence::Reporting, self.own_report(placement, view, now)),
                 Some(link) => {
-                    let mut report = link.service.report.clone();
-                    report.is_suspended |= self.placement.is_on_probation(node, link.service.linked, now);
-                    (link.presence(now), report)
+                    let mut report = link.report.clone();
+                    report.is_suspended |= placement.is_on_probation(node, link.linked, now);
+                    (self.presence(node, view.peers, now), report)
                 }
                 None => (Presence::Unreachable, ServiceReport::default()),
             };
             let server = match state.membership().server_of(node) {
                 Some(slot) => state.membership().id_of(slot),
-                None if node == own => self.replica.recorder().server(),
-                None => self.links.get(&node)?.server,
+                None if node == own => view.replica.recorder().server(),
+                None => view.peers.link(node)?.server,
             };
             let member = MemberService { server, node, votes, presence, report, fault: None };
-            Some(MemberService { fault: self.fault(&member, state.membership(), now), ..member })
+            Some(MemberService {
+                fault: self.disk_lags.fault(&member, state.membership(), view, now),
+                ..member
+            })
         };
-        let voters = self.membership.voters.iter().map(|&node| (node, true));
-        let learners = self.membership.learners.iter().map(|&node| (node, false));
+        let voters = view.peers.nodes().voters.iter().map(|&node| (node, true));
+        let learners = view.peers.nodes().learners.iter().map(|&node| (node, false));
         let mut members: Vec<_> = voters.chain(learners).filter_map(member).collect();
         members.sort_by_key(|member| member.server);
-        ServiceView { at: now, own, leader: self.replicator.leader(), members, weak_since: None }
+        ServiceView { at: now, own, leader: view.replicator.leader(), members, weak_since: None }
     }
 
-    pub(super) fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
-        self.observe_lags(now);
-        let mut view = self.service_view(now);
-        view.weak_since = view.survival().weakness().map(|_| self.service.weak_since.unwrap_or(now));
-        self.service.weak_since = view.weak_since;
-        let (view, settings) = (Arc::new(view), &self.settings.placement);
-        // A drained server serves again while no other does. After a start, it first waits for their reports.
-        let has_alternative = view.alternatives().next().is_some();
-        self.lease
-            .set_drained(settings.is_drained && self.placement.may_rely_on_others(has_alternative, now));
-        let ensemble = &self.settings.ensemble;
-        let fault = view.degradation(settings.slow_request, ensemble.degradation().is_some());
-        ensemble.set_degradation(self.lease.is_drained().then_some(Degradation::General).or(fault));
-        ensemble.set_service(view.clone());
-        view
+    /// Observes the disks, and returns the view to publish.
+    pub(super) fn observe_members(
+        &mut self,
+        placement: &Placement,
+        view: &View<'_>,
+        now: MonoTime,
+    ) -> ServiceView {
+        self.disk_lags.observe(view, now);
+        let members = self.service_view(placement, view, now);
+        self.weak_since = members.survival().weakness().map(|_| self.weak_since.unwrap_or(now));
+        ServiceView { weak_since: self.weak_since, ..members }
     }
 
-    pub(super) fn send_service_report(&mut self, now: MonoTime) {
-        let is_active = self.replicator.last_index() != self.service.last_indexes[0];
-        self.service.next_report = if is_active { now + ACTIVE_REPORT_MS } else { MonoTime::MAX };
+    /// Whether another server could take this one's clients.
+    pub(super) fn has_healthy_alternative(&self, members: &ServiceView, slow_request: Millis) -> bool {
+        let own = members.member(members.own).map_or(Millis::ZERO, |own| own.report.times.total());
+        let since_election = members.at.since(self.quorum.since);
+        // A new leader goes by the reports, as it did a moment ago as a follower.
+        members.alternatives().any(|other| {
+            (other.fault.is_none() || self.disk_lags.awaits_first_answer(other, since_election))
+                && other.report.times.total() < slow_request.max(2 * own)
+        })
+    }
+
+    /// Returns the candidates for leadership, if this server leads.
+    pub(super) fn succession<'v>(&self, members: &'v ServiceView, view: &View<'_>) -> Option<Succession<'v>> {
+        let leader = members.member(members.own).filter(|_| view.replicator.is_leader())?;
+        let links = view.peers.links().filter(|(_, link)| link.is_responsive(members.at));
+        let responsive = links.map(|(node, _)| node).collect();
+        // A candidate has all committed entries, or all that are older than a measurement interval or two.
+        let needed = self.last_indexes[0].min(view.replicator.committed());
+        let mut peers = view.replicator.progress();
+        peers.retain(|peer| !peer.in_snapshot && peer.matched >= needed);
+        peers.sort_by_key(|peer| (peer.matched, Reverse(peer.node)));
+        let caught_up = peers.into_iter().map(|peer| peer.node).collect();
+        Some(Succession {
+            view: members,
+            leader,
+            responsive,
+            caught_up,
+            is_loaded: self.heavy_through.is_some(),
+        })
+    }
+
+    /// Returns the best candidate, or else the voter with the longest log.
+    pub(super) fn any_successor(
+        &self,
+        placement: &Placement,
+        view: &View<'_>,
+        now: MonoTime,
+    ) -> Option<NodeId> {
+        let longest = longest_log(view.replicator, view.peers, now)?;
+        let members = self.service_view(placement, view, now);
+        let best =
+            self.succession(&members, view).and_then(|succession| succession.best(succession.candidates()));
+        Some(best.map_or(longest, |member| member.node))
+    }
+
+    pub(super) fn send_report(
+        &mut self,
+        stalls: &StallDetector,
+        placement: &Placement,
+        view: &View<'_>,
+        effects: &mut Effects,
+        now: MonoTime,
+    ) {
+        let is_active = view.replicator.last_index() != self.last_indexes[0];
+        self.next_report = if is_active { now + ACTIVE_REPORT_MS } else { MonoTime::MAX };
         if self.links.is_empty() {
             return;
         }
-        let echo = |(&node, link): (&NodeId, &Link)| {
-            let (clock, arrival) = link.service.last.filter(|_| link.presence(now) == Presence::Reporting)?;
+        let echo = |(node, peer): (NodeId, &PeerService)| {
+            let (clock, arrival) = peer.last?;
             // A report that was read just after a stall has waited for an unknown time, which would count as the link's.
-            let is_timed =
-                !self.stalls.has_stalled_since(arrival.saturating_sub(INPUT_SLACK_MS), STALL_MS, now);
+            let is_timed = !stalls.has_stalled_since(arrival.saturating_sub(INPUT_SLACK_MS), STALL_MS, now);
             is_timed.then(|| Echo { node, clock, held: now.since(arrival) })
         };
-        let echoes = self.links.iter().filter_map(echo).collect();
-        let frame = ServiceFrame { clock: now, echoes, report: self.own_report(now) };
-        self.broadcast(SERVICE_VERSION, &PeerFrame::Service(Box::new(frame)));
+        let echoes = self.reporting(view.peers, now).filter_map(echo).collect();
+        let frame = ServiceFrame { clock: now, echoes, report: self.own_report(placement, view, now) };
+        effects.broadcast(view.peers.up_with(SERVICE_VERSION), &PeerFrame::Service(Box::new(frame)));
     }
 
-    pub(super) fn handle_service_report(&mut self, node: NodeId, frame: ServiceFrame, now: MonoTime) {
-        let Some(Link { service: peer, .. }) = self.links.get_mut(&node) else { return };
-        let echo = frame.echoes.iter().find(|echo| echo.node == self.replicator.node_id());
+    pub(super) fn handle_report(
+        &mut self,
+        node: NodeId,
+        frame: ServiceFrame,
+        own: NodeId,
+        stalls: &StallDetector,
+        now: MonoTime,
+    ) {
+        let Some(peer) = self.links.get_mut(&node) else { return };
+        let echo = frame.echoes.iter().find(|echo| echo.node == own);
         // An earlier clock may be that of the previous process.
         if let Some(echo) = echo.filter(|echo| (peer.linked..=now).contains(&echo.clock))
-            && !self.stalls.has_stalled_since(echo.clock, STALL_MS, now)
+            && !stalls.has_stalled_since(echo.clock, STALL_MS, now)
         {
-            let is_loaded = self.service.heavy_through.is_some() || self.service.appended >= HEAVY_BYTES;
+            let is_loaded = self.heavy_through.is_some() || self.appended >= HEAVY_BYTES;
             peer.samples.record(now.since(echo.clock).saturating_sub(echo.held), is_loaded, now);
         }
         // The first exchanges on a link do not wait for the interval.
         if peer.round_trip.is_none() {
             peer.round_trip = peer.samples.close(now);
             if peer.last.is_none() || peer.round_trip.is_some() {
-                self.service.report_soon();
+                self.next_report = MonoTime::ZERO;
             }
         }
         (peer.report, peer.last) = (frame.report, Some((frame.clock, now)));

@@ -17,13 +17,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ostler_replication::Replicator;
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, SessionId};
+use ostler_types::{LogIndex, NodeId, SessionId, Slot};
 
-use super::Core;
+use super::agreement::Agreement;
+use super::effects::Effects;
+use super::peers::Peers;
+use super::view::View;
 use crate::FrontendId;
-use crate::batch::ends_and_attaches;
-use crate::peer::{DIRECT_ACK_VERSION, NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
+use crate::leader::Leader;
+use crate::peer::{DIRECT_ACK_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
+use crate::replica::Replica;
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = Millis(100);
@@ -157,7 +163,7 @@ impl SessionReports {
 
     /// Handles the leader's acknowledgement of a report and all earlier ones. Returns the tick in which the report was
     /// sent, or `None` if it belongs to the previous process or its contents have been reported again.
-    pub(super) fn acknowledged(&mut self, number: u64, commit: LogIndex) -> Option<u64> {
+    fn acknowledged(&mut self, number: u64, commit: LogIndex) -> Option<u64> {
         let last = self.sent.iter().position(|sent| sent.number == number)?;
         let mut barriers = Barriers::new();
         let SentReport { at, tick, .. } = self.sent[last];
@@ -176,7 +182,7 @@ impl SessionReports {
 
     /// Drops the reports of `node` after a reconnect. The node may have restarted, and must not receive
     /// acknowledgements meant for its previous process.
-    pub(super) fn forget(&mut self, node: NodeId) {
+    pub(super) fn linked(&mut self, node: NodeId) {
         self.counted.remove(&node);
         for round in &mut self.rounds {
             round.reports.remove(&node);
@@ -226,6 +232,193 @@ impl SessionReports {
         let waits_for_pause = is_wanted && !self.rounds.is_empty();
         Some(if waits_for_pause { self.next_report.min(self.next_round()) } else { self.next_report })
     }
+
+    /// Makes the next report or round due now, if it is due before `wake_up`.
+    pub(super) fn report_before(&mut self, wake_up: MonoTime, now: MonoTime) {
+        if self.next_report < wake_up {
+            self.next_report = now;
+        }
+    }
+
+    /// Passes the barriers of the oldest contact whose commit index is applied, and returns its time (invariant 8b).
+    #[inline]
+    pub(super) fn take_contact(&mut self, applied: LogIndex, replica: &mut Replica) -> Option<MonoTime> {
+        let contact = self.reached.pop_front_if(|contact| contact.commit <= applied)?;
+        pass_barriers(contact.barriers, replica);
+        Some(contact.at)
+    }
+
+    /// Returns the time of the newest contact that waits only for the apply.
+    pub(super) fn unapplied_contact(&self, committed: LogIndex) -> Option<MonoTime> {
+        Some(self.reached.iter().rfind(|contact| contact.commit <= committed)?.at)
+    }
+
+    /// On the leader: records the activity of its own clients, and starts a confirmation round if one is due.
+    pub(super) fn drive_confirmations(
+        &mut self,
+        leader: Option<&mut Leader>,
+        replicator: &mut Replicator,
+        replica: &mut Replica,
+        now: MonoTime,
+    ) {
+        let Some(leader) = leader else {
+            // The first entry of the term is not applied yet.
+            self.next_report = now + REPORT_MS;
+            return;
+        };
+        for (session, at) in self.touches.drain() {
+            leader.expiry.touch(session, at);
+        }
+        let heard_through = self.heard_through(now);
+        leader.expiry.reported(replica.slot(), heard_through, now);
+        if replicator.is_alone() {
+            leader.expiry.confirmed(now);
+            self.next_report = now + REPORT_MS;
+            // The nodes that should have confirmed a pending round may have been removed.
+            if !self.rounds.is_empty() || !self.barriers.is_empty() {
+                let round = self.take_rounds(u64::MAX);
+                let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
+                merge(&mut barriers, std::mem::take(&mut self.barriers));
+                pass_barriers(barriers, replica);
+            }
+            return;
+        }
+        if now < self.next_round() {
+            return;
+        }
+        let is_wanted = now >= self.next_report
+            || !self.counted.is_empty()
+            || !self.barriers.is_empty()
+            || leader.expiry.needs_confirmation(now);
+        if is_wanted && replicator.has_committed_in_term() {
+            self.next_report = now + REPORT_MS;
+            self.last_round += 1;
+            let number = self.last_round;
+            self.rounds.push_back(ConfirmationRound {
+                number,
+                started: now,
+                tick: replicator.ticks(),
+                barriers: std::mem::take(&mut self.barriers),
+                reports: std::mem::take(&mut self.counted),
+            });
+            replicator.confirm_leadership(number);
+        }
+    }
+
+    /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
+    pub(super) fn confirmed(
+        &mut self,
+        number: u64,
+        commit: LogIndex,
+        leader: Option<&mut Leader>,
+        replicator: &mut Replicator,
+        effects: &mut Effects,
+    ) {
+        let Some(ConfirmationRound { started, tick, barriers, reports, .. }) = self.take_rounds(number)
+        else {
+            return;
+        };
+        replicator.record_round_trip(tick);
+        if let Some(leader) = leader {
+            leader.expiry.confirmed(started);
+        }
+        self.reached.push_back(ConfirmedContact { at: started, commit, barriers });
+        for (node, number) in reports {
+            effects.send(node, &PeerFrame::ReportAck { number, commit });
+        }
+    }
+
+    /// Handles the leader's acknowledgement of a report.
+    pub(super) fn handle_ack(
+        &mut self,
+        leader: NodeId,
+        number: u64,
+        commit: LogIndex,
+        replicator: &mut Replicator,
+        peers: &Peers,
+    ) {
+        let Some(sent) = self.acknowledged(number, commit) else { return };
+        // A confirmation round adds a round trip from the leader to a majority.
+        let round_trips = if confirms_directly(leader, peers) { 1 } else { 2 };
+        let tick = replicator.ticks();
+        replicator.record_round_trip(tick - (tick - sent) / round_trips);
+    }
+
+    /// On the leader: records the activity in the report of a member, and acknowledges it or keeps it for the next round.
+    #[expect(clippy::too_many_arguments, reason = "a report with its sender, and the parts that it affects")]
+    pub(super) fn receive(
+        &mut self,
+        node: NodeId,
+        server: Slot,
+        report: Report,
+        leader: &mut Leader,
+        view: &View<'_>,
+        effects: &mut Effects,
+        now: MonoTime,
+    ) {
+        let View { replicator, peers, .. } = view;
+        leader.expiry.numbered(server, report.number, now);
+        let sent = match report.clock {
+            Some(clock) => leader.expiry.sent_at(server, clock, now),
+            None => now,
+        };
+        leader.expiry.touch_all(report.touches, sent);
+        let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
+        leader.expiry.reported(server, heard_through, now);
+        if confirms_directly(node, peers) && replicator.has_committed_in_term() {
+            let commit = replicator.committed();
+            effects.send(node, &PeerFrame::ReportAck { number: report.number, commit });
+        } else {
+            self.counted.insert(node, report.number);
+        }
+    }
+
+    /// Sends a report to the leader if one is due and the leader is reachable.
+    pub(super) fn report(
+        &mut self,
+        applied: LogIndex,
+        agreement: &mut Agreement,
+        view: &View<'_>,
+        effects: &mut Effects,
+        now: MonoTime,
+    ) {
+        let View { replicator, replica, peers, .. } = view;
+        let is_asked = !self.barriers.is_empty() && self.sent.len() < MANY_UNACKNOWLEDGED;
+        if now < self.next_report && !is_asked {
+            return;
+        }
+        let Some(leader) = replicator.leader().filter(|&leader| peers.is_up(leader)) else {
+            self.next_report = now + REPORT_MS;
+            return;
+        };
+        if self.sent.len() >= MAX_UNACKNOWLEDGED
+            && let Some(oldest) = self.sent.pop_front()
+        {
+            self.report_again(oldest);
+        }
+        self.next_report = now + REPORT_MS;
+        self.last_number = self.last_number.wrapping_add(1);
+        let heard_through = self.heard_through(now);
+        let mut touches: Vec<(SessionId, MonoTime)> = self.touches.drain().collect();
+        touches.sort_unstable();
+        let age = |at: MonoTime| u32::try_from(now.since(at).get()).unwrap_or(u32::MAX);
+        let report = Report {
+            number: self.last_number,
+            clock: peers.supports(leader, REPORT_CLOCK_VERSION).then_some(now),
+            heard_through_age_ms: age(heard_through),
+            applied,
+            checkpoint: agreement.next_to_report(replica.checkpoints()),
+            touches: touches.iter().map(|&(session, at)| (session, age(at))).collect(),
+        };
+        self.sent.push_back(SentReport {
+            number: report.number,
+            at: now,
+            tick: replicator.ticks(),
+            touches,
+            barriers: std::mem::take(&mut self.barriers),
+        });
+        effects.send(leader, &PeerFrame::Report(report));
+    }
 }
 
 /// Keeps the newer barrier of each frontend.
@@ -236,235 +429,18 @@ fn merge(into: &mut Barriers, from: Barriers) {
     }
 }
 
-impl Core {
-    /// Sends the next report, or starts the next round, in this iteration if it is due before `wake_up`. It then shares
-    /// a wake-up with the ticks, and on the leader a packet with the heartbeats.
-    pub fn report_before(&mut self, wake_up: MonoTime, now: MonoTime) {
-        if self.contact.next_report < wake_up {
-            self.contact.next_report = now;
-        }
+fn pass_barriers(barriers: Barriers, replica: &mut Replica) {
+    for (frontend, ticket) in barriers {
+        replica.pass_barrier(FrontendId(frontend), ticket);
     }
+}
 
-    /// Sends reports, starts confirmation rounds, and releases barriers.
-    pub(super) fn drive_reports(&mut self, now: MonoTime) {
-        if self.replicator.is_leader() {
-            self.drive_confirmations(now);
-        } else {
-            self.report(now);
-        }
-        while let Some(front) = self.contact.reached.front() {
-            if front.commit > self.applied() {
-                break;
-            }
-            let ConfirmedContact { at, commit, barriers } =
-                self.contact.reached.pop_front().expect("the queue is not empty");
-            // A leader completes an expansion among its own tasks.
-            let may_serve =
-                if self.leader.is_some() { self.expansion.is_complete } else { self.complete_expansion(now) };
-            if may_serve && !self.status.diverged && !self.status.removed {
-                assert!(
-                    commit <= self.applied,
-                    "invariant 8b: contact counts only once its commit index is applied"
-                );
-                if self.replica.is_registered() {
-                    self.service.quorum.confirmation.record(now.since(at));
-                } else {
-                    self.service.report_soon();
-                }
-                self.lease.renew(at);
-            }
-            self.pass_barriers(barriers);
-            if may_serve {
-                // Everything logged before this server joined is applied, so its earlier boot numbers are known.
-                self.replica.register();
-            }
-        }
-        if self.replica.cursor().is_within_command() && self.is_serving() && !self.status.removed {
-            self.extend_lease();
-        }
-    }
-
-    /// Extends the lease to the newest contact that waits only for the apply (invariant 8f).
-    fn extend_lease(&mut self) {
-        let committed = self.replicator.committed();
-        if let Some(newest) = self.contact.reached.iter().rfind(|contact| contact.commit <= committed)
-            && newest.at > self.lease.extended()
-            && let Some(unapplied) = self.replicator.entries(self.applied, committed)
-        {
-            let excluded = ends_and_attaches(&unapplied, self.replica.cursor().commands_applied())
-                .map(|(session, _)| session);
-            self.lease.extend(newest.at, excluded);
-        }
-    }
-
-    fn pass_barriers(&mut self, barriers: Barriers) {
-        for (frontend, ticket) in barriers {
-            self.replica.pass_barrier(FrontendId(frontend), ticket);
-        }
-    }
-
-    fn drive_confirmations(&mut self, now: MonoTime) {
-        let Some(leader) = &mut self.leader else {
-            // The first entry of the term is not applied yet.
-            self.contact.next_report = now + REPORT_MS;
-            return;
-        };
-        for (session, at) in self.contact.touches.drain() {
-            leader.expiry.touch(session, at);
-        }
-        let heard_through = self.contact.heard_through(now);
-        leader.expiry.reported(self.replica.slot(), heard_through, now);
-        if self.replicator.is_alone() {
-            leader.expiry.confirmed(now);
-            self.contact.next_report = now + REPORT_MS;
-            // The nodes that should have confirmed a pending round may have been removed.
-            if !self.contact.rounds.is_empty() || !self.contact.barriers.is_empty() {
-                let round = self.contact.take_rounds(u64::MAX);
-                let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
-                merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
-                self.pass_barriers(barriers);
-            }
-            if self.expansion.is_complete {
-                self.replica.register();
-            }
-            return;
-        }
-        if now < self.contact.next_round() {
-            return;
-        }
-        let is_wanted = now >= self.contact.next_report
-            || !self.contact.counted.is_empty()
-            || !self.contact.barriers.is_empty()
-            || leader.expiry.needs_confirmation(now);
-        if is_wanted && self.replicator.has_committed_in_term() {
-            self.contact.next_report = now + REPORT_MS;
-            self.contact.last_round += 1;
-            let number = self.contact.last_round;
-            self.contact.rounds.push_back(ConfirmationRound {
-                number,
-                started: now,
-                tick: self.replicator.ticks(),
-                barriers: std::mem::take(&mut self.contact.barriers),
-                reports: std::mem::take(&mut self.contact.counted),
-            });
-            self.replicator.confirm_leadership(number);
-        }
-    }
-
-    /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
-    pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex) {
-        let Some(ConfirmationRound { started, tick, barriers, reports, .. }) =
-            self.contact.take_rounds(number)
-        else {
-            return;
-        };
-        self.replicator.record_round_trip(tick);
-        if let Some(leader) = &mut self.leader {
-            leader.expiry.confirmed(started);
-        }
-        self.contact.reached.push_back(ConfirmedContact { at: started, commit, barriers });
-        for (node, number) in reports {
-            self.send(node, &PeerFrame::ReportAck { number, commit }, false);
-        }
-    }
-
-    /// Handles the leader's acknowledgement of a report.
-    pub(super) fn handle_report_ack(&mut self, leader: NodeId, number: u64, commit: LogIndex) {
-        let Some(sent) = self.contact.acknowledged(number, commit) else { return };
-        // A confirmation round adds a round trip from the leader to a majority.
-        let round_trips = if self.confirms_directly(leader) { 1 } else { 2 };
-        let tick = self.replicator.ticks();
-        self.replicator.record_round_trip(tick - (tick - sent) / round_trips);
-    }
-
-    /// Whether reports between this server and `node` need no confirmation round.
-    fn confirms_directly(&self, node: NodeId) -> bool {
-        let voters = &self.membership.voters;
-        voters.len() <= 3
-            && [node, self.replicator.node_id()].iter().all(|node| voters.contains(node))
-            && self.peer_version(node) >= DIRECT_ACK_VERSION
-    }
-
-    /// Handles a follower's report.
-    pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: MonoTime) {
-        // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
-        // count as silence of the reported sessions.
-        self.detect_stall(now);
-        let is_node = self.membership.voters.contains(&node) || self.membership.learners.contains(&node);
-        let Some(server) = self.slot_of(node).filter(|_| is_node) else {
-            // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
-            // log.
-            let understands = self.peer_version(node) >= NOT_MEMBER_VERSION;
-            if !is_node && understands && report.applied < self.applied {
-                self.send(node, &PeerFrame::NotMember { index: self.applied }, false);
-            }
-            // If the sender is added again, the acknowledgement of a later report also covers this one.
-            if let Some(leader) = &mut self.leader {
-                leader.expiry.touch_all(report.touches, now);
-            }
-            return;
-        };
-        self.replicator.has_applied(node, report.applied);
-        if let Some((index, digest)) = report.checkpoint {
-            self.compare(node, index, digest);
-        }
-        // Ignore activity until the first entry of the term is applied. All sessions count as heard then.
-        let Some(leader) = &mut self.leader else { return };
-        leader.expiry.numbered(server, report.number, now);
-        let sent = match report.clock {
-            Some(clock) => leader.expiry.sent_at(server, clock, now),
-            None => now,
-        };
-        leader.expiry.touch_all(report.touches, sent);
-        let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
-        leader.expiry.reported(server, heard_through, now);
-        if self.confirms_directly(node) && self.replicator.has_committed_in_term() {
-            let commit = self.replicator.committed();
-            self.send(node, &PeerFrame::ReportAck { number: report.number, commit }, false);
-        } else {
-            self.contact.counted.insert(node, report.number);
-        }
-    }
-
-    /// Sends a report to the leader if one is due and the leader is reachable.
-    fn report(&mut self, now: MonoTime) {
-        let contact = &mut self.contact;
-        let is_asked = !contact.barriers.is_empty() && contact.sent.len() < MANY_UNACKNOWLEDGED;
-        if now < contact.next_report && !is_asked {
-            return;
-        }
-        let Some(leader) = self.known.0.filter(|_| self.can_forward) else {
-            contact.next_report = now + REPORT_MS;
-            return;
-        };
-        if contact.sent.len() >= MAX_UNACKNOWLEDGED
-            && let Some(oldest) = contact.sent.pop_front()
-        {
-            contact.report_again(oldest);
-        }
-        contact.next_report = now + REPORT_MS;
-        contact.last_number = contact.last_number.wrapping_add(1);
-        let heard_through = contact.heard_through(now);
-        let mut touches: Vec<(SessionId, MonoTime)> = contact.touches.drain().collect();
-        touches.sort_unstable();
-        let age = |at: MonoTime| u32::try_from(now.since(at).get()).unwrap_or(u32::MAX);
-        let report = Report {
-            number: contact.last_number,
-            clock: self.links.get(&leader).filter(|link| link.version >= REPORT_CLOCK_VERSION).map(|_| now),
-            heard_through_age_ms: age(heard_through),
-            applied: self.applied,
-            checkpoint: self.agreement.next_to_report(self.replica.checkpoints()),
-            touches: touches.iter().map(|&(session, at)| (session, age(at))).collect(),
-        };
-        contact.sent.push_back(SentReport {
-            number: report.number,
-            at: now,
-            tick: self.replicator.ticks(),
-            touches,
-            barriers: std::mem::take(&mut contact.barriers),
-        });
-        self.send(leader, &PeerFrame::Report(report), false);
-    }
+/// Whether this server and `node` are a majority, so that reports between them need no confirmation round.
+fn confirms_directly(node: NodeId, peers: &Peers) -> bool {
+    let (pair, voters) = ([node, peers.own()], peers.voters());
+    Quorum::of(voters.len()).is_met_by(pair.len())
+        && pair.iter().all(|node| voters.contains(node))
+        && peers.supports(node, DIRECT_ACK_VERSION)
 }
 
 #[cfg(test)]

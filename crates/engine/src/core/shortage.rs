@@ -1,4 +1,4 @@
-//! Servers report memory shortages to each other.
+//! Servers report shortages of memory or [disk space](super::disk_space) to each other.
 //!
 //! All servers apply the same log and hold the same tree. If the tree outgrew one server's memory, that server would be
 //! killed, and killed again at every start. The tree may therefore grow only while every voter has free memory. The
@@ -6,11 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use ostler_types::NodeId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, ServerId};
-
-use super::Core;
-use crate::peer::{MEMORY_REPORT_VERSION, PeerFrame};
 
 /// Interval at which a server repeats its shortage report.
 const REPORT_INTERVAL_MS: Millis = Millis(1_000);
@@ -52,28 +49,13 @@ impl Shortage {
     pub(super) fn is_reported_by(&self, node: NodeId, now: MonoTime) -> bool {
         self.others.get(&node).is_some_and(|&at| now.since(at) <= REPORT_TTL_MS)
     }
-}
 
-impl Core {
-    /// Records whether this server lacks memory for a larger tree, and reports it to the other servers. Call on every
-    /// tick.
-    pub fn update_memory_shortage(&mut self, is_short: bool, now: MonoTime) {
-        if self.shortage.should_report(is_short, now) {
-            self.broadcast(MEMORY_REPORT_VERSION, &PeerFrame::Memory { is_short });
-        }
-        self.shortage.others.retain(|_, at| now.since(*at) <= REPORT_TTL_MS);
+    pub(super) fn expire_reports(&mut self, now: MonoTime) {
+        self.others.retain(|_, at| now.since(*at) <= REPORT_TTL_MS);
     }
 
-    /// Sets the memory, in bytes, for the old znodes that a running snapshot keeps. Beyond it, writes of this server's clients wait.
-    pub fn set_stash_budget(&mut self, bytes: u64) {
-        self.replica.set_stash_budget(bytes);
-    }
-
-    /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if
-    /// one is killed, its clients move to another server and the quorum is unaffected.
-    pub fn short_of_memory(&self) -> Option<ServerId> {
-        let node = self.shortage.others.keys().find(|node| self.membership.voters.contains(node))?;
-        let slot = self.slot_of(*node)?;
-        Some(self.replica.state().read().membership().id_of(slot))
+    /// Returns one of these nodes that has reported a shortage.
+    pub(super) fn any_of(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        self.others.keys().copied().find(|node| nodes.contains(node))
     }
 }

@@ -1,241 +1,292 @@
-//! Writing snapshots, and installing a snapshot from the leader.
+//! Decides when to write a snapshot, and tracks the installation of one from the leader.
+//!
+//! Invariants:
+//! * One snapshot is written at a time. It starts between two entries (invariant 16), and not during an installation.
+//! * Raft sees an offer only after its snapshot is durable here.
+//! * The state is replaced only after the round that restarts the log is durable.
 
-use ostler_replication::{PeerMessage, SnapshotOffer};
+use std::collections::BTreeMap;
+
+use ostler_replication::{PeerMessage, Replicator, SnapshotOffer};
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId};
 
-use super::{Core, CoreEffect, CoreError, CoreNotice};
+use super::effects::{CoreEffect, CoreNotice, Effects};
+use super::peers::Peers;
 use crate::peer::PeerFrame;
 
 /// A follower that fetches a snapshot and has been silent for this long is offered another one.
 const SNAPSHOT_SILENCE_MS: Millis = Millis(30_000);
-
 /// Backoff after a failed snapshot write.
 const SNAPSHOT_PAUSE_MS: Millis = Millis(1_000);
-
 /// A snapshot waits this long for the log to reach its last entry, which lets recovery detect a truncated log. It cannot
 /// wait indefinitely, because a full log gets space only from a snapshot.
 const AWAIT_LOG_MS: Millis = Millis(500);
+/// Approximate bytes of a znode or session in a snapshot, beyond its path and data.
+const RECORD_BYTES: u64 = 80;
 
-/// A snapshot being installed.
-pub(super) enum Install {
-    /// The snapshot is being fetched. The Raft message that offered it is deferred.
-    Fetching { message: Box<PeerMessage>, offer: SnapshotOffer },
-    /// The state is restored and Raft has accepted the snapshot. The round is not durable yet.
-    Restored { index: LogIndex, state: Box<State>, round: Option<u64> },
+#[derive(Default)]
+pub(super) struct Snapshots {
+    writing: Writing,
+    /// Whether a snapshot must start as soon as none is being written.
+    is_requested: bool,
+    installing: Installing,
+    /// The last offer, if this server has reported its failure to the sender.
+    failed_offer: Option<(NodeId, LogIndex)>,
+    /// Each follower's match index at its last failed fetch, and the number of failures at that index on the current link.
+    failed_fetches: BTreeMap<NodeId, (LogIndex, u64)>,
 }
 
-impl Core {
-    /// Whether a follower needs a snapshot that is not written yet.
-    pub fn is_snapshot_awaited(&self) -> bool {
-        self.replicator.wanted_snapshot().is_some()
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Writing {
+    #[default]
+    Idle,
+    AwaitingLog {
+        until: MonoTime,
+    },
+    Running,
+    Failed,
+    /// Without a backoff, a nearly full disk would be filled and cleared continuously.
+    BackingOff {
+        until: MonoTime,
+    },
+}
+
+#[derive(Default)]
+enum Installing {
+    #[default]
+    Idle,
+    /// The Raft message with the offer is deferred.
+    Fetching {
+        message: Box<PeerMessage>,
+        offer: SnapshotOffer,
+    },
+    /// The state is restored, and Raft has accepted the snapshot.
+    Accepted {
+        index: LogIndex,
+        state: Box<State>,
+    },
+    Persisting {
+        index: LogIndex,
+        state: Box<State>,
+        round: u64,
+    },
+}
+
+/// The facts that decide whether a snapshot can start now.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Conditions {
+    /// Whether the log has grown enough, or a follower needs a newer snapshot.
+    pub(super) is_due: bool,
+    pub(super) is_within_entry: bool,
+    /// Whether the last applied entry is not yet durable in the local log.
+    pub(super) is_ahead_of_log: bool,
+}
+
+impl Snapshots {
+    pub(super) fn request(&mut self) {
+        self.is_requested = true;
     }
 
-    /// Handles a Raft message. A snapshot offer is deferred until the snapshot has been fetched.
-    pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
-        let Some(offer) = message.snapshot() else {
-            return self.step_raft(message);
+    /// Returns whether the caller must start a snapshot now.
+    pub(super) fn start_if_due(&mut self, conditions: Conditions, now: MonoTime) -> bool {
+        let log_deadline = match self.writing {
+            Writing::Failed => {
+                self.writing = Writing::BackingOff { until: now + SNAPSHOT_PAUSE_MS };
+                return false;
+            }
+            Writing::Running => return false,
+            Writing::BackingOff { until } if now < until => return false,
+            _ if conditions.is_within_entry => return false,
+            Writing::AwaitingLog { until } => until,
+            Writing::Idle | Writing::BackingOff { .. } => now + AWAIT_LOG_MS,
         };
-        if offer.index <= self.applied() || message.term() < self.replicator.term() {
-            // Raft replies that its log is longer, or ignores a deposed leader. Such an offer must not replace the
-            // current leader's offer, or that leader would wait forever.
-            return self.step_raft(message);
+        self.writing = if !(conditions.is_due || self.is_requested) || self.is_installing() {
+            Writing::Idle
+        } else if conditions.is_ahead_of_log && now < log_deadline {
+            Writing::AwaitingLog { until: log_deadline }
+        } else {
+            self.is_requested = false;
+            Writing::Running
+        };
+        self.writing == Writing::Running
+    }
+
+    pub(super) fn end_writing(&mut self, has_succeeded: bool) {
+        assert_eq!(self.writing, Writing::Running, "only a running snapshot ends");
+        self.writing = if has_succeeded { Writing::Idle } else { Writing::Failed };
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn unwritten(&self) -> usize {
+        usize::from(self.writing == Writing::Running) + usize::from(self.is_requested)
+    }
+
+    pub(super) fn is_installing(&self) -> bool {
+        !matches!(self.installing, Installing::Idle)
+    }
+
+    /// Returns the index of a snapshot that Raft has accepted, until its state is installed.
+    pub(super) fn accepted(&self) -> Option<LogIndex> {
+        match self.installing {
+            Installing::Accepted { index, .. } | Installing::Persisting { index, .. } => Some(index),
+            Installing::Idle | Installing::Fetching { .. } => None,
         }
+    }
+
+    /// Keeps a leader's offer until its snapshot has been fetched.
+    pub(super) fn defer_offer(&mut self, message: PeerMessage, offer: SnapshotOffer, effects: &mut Effects) {
+        let node = message.from();
         self.failed_offer = None;
-        match &self.install {
-            // A repeated offer of the same snapshot: keep the newer message and continue the transfer.
-            Some(Install::Fetching { offer: known, .. })
-                if (known.index, known.term) == (offer.index, offer.term) =>
-            {
-                self.install = Some(Install::Fetching { message: Box::new(message), offer });
+        // That snapshot is installed first. The leader offers another one if it is too old.
+        if let Some(accepted) = self.accepted() {
+            if offer.index > accepted {
+                self.report_failure(node, offer.index, effects);
             }
-            // Install the restored snapshot first. The leader offers another one if it is too old.
-            Some(Install::Restored { index, .. }) => {
-                if offer.index > *index {
-                    self.report_fetch_failure(node, offer.index);
-                }
-            }
-            _ => {
-                self.effects.push(CoreEffect::Notice(CoreNotice::Fetching { node, index: offer.index }));
-                self.effects.push(CoreEffect::FetchSnapshot { node, offer: offer.clone() });
-                self.install = Some(Install::Fetching { message: Box::new(message), offer });
-            }
+            return;
         }
-        Ok(())
+        // A repeated offer replaces the message, and the transfer continues.
+        if self.fetching().is_none_or(|known| (known.index, known.term) != (offer.index, offer.term)) {
+            effects.notice(CoreNotice::Fetching { node, index: offer.index });
+            effects.push(CoreEffect::FetchSnapshot { node, offer: offer.clone() });
+        }
+        self.installing = Installing::Fetching { message: Box::new(message), offer };
     }
 
-    /// Accepts the state of an offered snapshot that has been fetched and made durable.
-    ///
-    /// # Errors
-    /// The error is fatal: this server must stop.
-    pub fn snapshot_fetched(&mut self, index: LogIndex, state: Box<State>) -> Result<(), CoreError> {
-        match self.install.take() {
-            Some(Install::Fetching { message, offer }) if offer.index == index => {
-                self.step_raft(*message)?;
-                if self.replicator.has_accepted_snapshot(index) {
-                    self.install = Some(Install::Restored { index, state, round: None });
-                } else {
-                    // The leader was deposed meanwhile, or the log has passed the snapshot. The next leader's offer may
-                    // arrive immediately, and must be fetched.
-                    self.effects.push(CoreEffect::Discard(state));
-                }
-            }
-            // Superseded by another offer.
+    fn fetching(&self) -> Option<&SnapshotOffer> {
+        if let Installing::Fetching { offer, .. } = &self.installing { Some(offer) } else { None }
+    }
+
+    /// Ends the fetch of the snapshot at `index`. Returns its offer, unless another has superseded it.
+    pub(super) fn end_fetch(&mut self, index: LogIndex) -> Option<PeerMessage> {
+        match std::mem::take(&mut self.installing) {
+            Installing::Fetching { message, offer } if offer.index == index => Some(*message),
             other => {
-                self.install = other;
-                self.effects.push(CoreEffect::Discard(state));
+                self.installing = other;
+                None
             }
         }
-        Ok(())
     }
 
-    /// Reports that the snapshot could not be fetched or is corrupt.
-    pub fn fetch_failed(&mut self, index: LogIndex) {
-        if let Some(Install::Fetching { message, offer }) = &self.install
-            && offer.index == index
-        {
-            let leader = message.from();
-            self.install = None;
-            self.report_fetch_failure(leader, index);
+    pub(super) fn fetch_failed(&mut self, index: LogIndex, effects: &mut Effects) {
+        if let Some(message) = self.end_fetch(index) {
+            self.report_failure(message.from(), index, effects);
         }
     }
 
-    /// Reports a failed fetch to the leader, which pauses replication to this server until it receives the report.
-    fn report_fetch_failure(&mut self, leader: NodeId, index: LogIndex) {
+    /// The leader pauses replication to this server until it receives the report.
+    fn report_failure(&mut self, leader: NodeId, index: LogIndex, effects: &mut Effects) {
         self.failed_offer = Some((leader, index));
-        self.send(leader, &PeerFrame::SnapshotFailed { index }, true);
+        effects.send_or_disconnect(leader, &PeerFrame::SnapshotFailed { index });
     }
 
-    /// Resends a failure report on a new link to `node`. The receiver cannot detect that the report was lost with the
-    /// old link.
-    pub(super) fn repeat_failure(&mut self, node: NodeId) {
+    /// Keeps the state of a snapshot that Raft has accepted.
+    pub(super) fn accept(&mut self, index: LogIndex, state: Box<State>) {
+        assert!(!self.is_installing(), "one snapshot is installed at a time");
+        self.installing = Installing::Accepted { index, state };
+    }
+
+    /// Records the round that restarts the log from the accepted snapshot.
+    pub(super) fn persist_in(&mut self, round: u64, snapshot: LogIndex) {
+        self.installing = match std::mem::take(&mut self.installing) {
+            Installing::Accepted { index, state } if index == snapshot => {
+                Installing::Persisting { index, state, round }
+            }
+            _ => unreachable!("consensus installs the snapshot that it has accepted"),
+        };
+    }
+
+    /// Returns the state to install, if its round is among those up to `durable`.
+    pub(super) fn take_durable(&mut self, durable: u64) -> Option<(LogIndex, Box<State>)> {
+        if matches!(self.installing, Installing::Persisting { round, .. } if round <= durable)
+            && let Installing::Persisting { index, state, .. } = std::mem::take(&mut self.installing)
+        {
+            return Some((index, state));
+        }
+        None
+    }
+
+    /// Handles a new link. Its node cannot detect that a failure report was lost with the old one.
+    pub(super) fn linked(&mut self, node: NodeId, effects: &mut Effects) {
+        self.failed_fetches.remove(&node);
         if let Some((_, index)) = self.failed_offer.filter(|&(leader, _)| leader == node) {
-            self.report_fetch_failure(node, index);
+            self.report_failure(node, index, effects);
         }
     }
 
     /// Handles a follower's failure to fetch a snapshot. The local file may be corrupt, but the cause is more often on
     /// the follower, so a new snapshot is written only after 4, 16, 64... failures.
-    pub(super) fn handle_fetch_failure(&mut self, node: NodeId) {
-        let waiting =
-            self.replicator.progress().into_iter().find(|peer| peer.node == node && peer.in_snapshot);
-        self.replicator.snapshot_failed(node);
-        let (Some(peer), Some(link)) = (waiting, self.links.get_mut(&node)) else { return };
-        let (matched, before) = link.failed_fetches;
-        let failures = if matched == peer.matched { before + 1 } else { 1 };
-        link.failed_fetches = (peer.matched, failures);
-        self.is_snapshot_requested |= failures > 1 && failures == 4_u64.pow(failures.ilog(4));
+    pub(super) fn follower_failed(&mut self, node: NodeId, replicator: &mut Replicator, peers: &Peers) {
+        let waiting = replicator.progress().into_iter().find(|peer| peer.node == node && peer.in_snapshot);
+        replicator.snapshot_failed(node);
+        let Some(peer) = waiting.filter(|_| peers.link(node).is_some()) else { return };
+        let (matched, failures) = self.failed_fetches.entry(node).or_default();
+        *failures = if std::mem::replace(matched, peer.matched) == peer.matched { *failures + 1 } else { 1 };
+        self.is_requested |= *failures > 1 && *failures == 4_u64.pow(failures.ilog(4));
     }
+}
 
-    /// Starts to install a snapshot that Raft has accepted. The installation completes when round `number` is durable.
-    pub(super) fn begin_install(&mut self, index: LogIndex, number: u64) {
-        self.replica.begin_install();
-        // The snapshot includes these entries.
-        self.committed.clear();
-        self.contact.restart();
-        match &mut self.install {
-            Some(Install::Restored { index: restored, round, .. }) if *restored == index => {
-                *round = Some(number);
-            }
-            _ => unreachable!("consensus installs the snapshot it was handed"),
-        }
-        self.note_membership();
-        self.compare_software();
+/// Repeats a pending offer to `node`, which may have been lost.
+pub(super) fn repeat_offer(replicator: &mut Replicator, node: NodeId) {
+    if replicator.progress().iter().any(|peer| peer.node == node && peer.in_snapshot) {
+        replicator.snapshot_failed(node);
     }
+}
 
-    /// Completes a pending installation if its round is among those up to `durable`.
-    pub(super) fn finish_install(&mut self, durable: u64) {
-        if let Some(Install::Restored { round: Some(round), .. }) = &self.install
-            && *round <= durable
-            && let Some(Install::Restored { index, state, .. }) = self.install.take()
+/// Offers a snapshot again to followers that should be fetching one and are silent.
+pub(super) fn retry_silent_fetchers(replicator: &mut Replicator, peers: &Peers, now: MonoTime) {
+    for peer in replicator.progress() {
+        if peer.in_snapshot
+            && peers.link(peer.node).is_none_or(|link| now.since(link.heard) > SNAPSHOT_SILENCE_MS)
         {
-            self.applied = index;
-            let old = self.replica.install(*state);
-            self.clock.applied(&self.replica.state().read(), false, self.stalls.due());
-            self.status.diverged = false;
-            self.effects.push(CoreEffect::Discard(Box::new(old)));
-            self.effects.push(CoreEffect::Notice(CoreNotice::Installed { index }));
+            replicator.snapshot_failed(peer.node);
+        }
+    }
+}
+
+pub(super) fn estimated_bytes(state: &State) -> u64 {
+    state.approximate_data_size() + (state.node_count() + state.sessions().len()) as u64 * RECORD_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DUE: Conditions = Conditions { is_due: true, is_within_entry: false, is_ahead_of_log: false };
+
+    /// Returns the time of the next start, if it is within two seconds.
+    fn next_start(snapshots: &mut Snapshots, conditions: Conditions) -> Option<u64> {
+        (0..2_000).find(|&now| snapshots.start_if_due(conditions, MonoTime(now)))
+    }
+
+    #[test]
+    fn a_snapshot_waits_for_the_end_of_an_entry_and_briefly_for_the_log() {
+        let all =
+            [DUE, Conditions { is_ahead_of_log: true, ..DUE }, Conditions { is_within_entry: true, ..DUE }];
+        assert_eq!(all.map(|it| next_start(&mut Snapshots::default(), it)), [Some(0), Some(500), None]);
+    }
+
+    #[test]
+    fn a_request_waits_for_the_running_snapshot_and_for_the_backoff_after_its_failure() {
+        for (has_succeeded, start) in [(true, 0), (false, 1_000)] {
+            let mut snapshots = Snapshots::default();
+            assert_eq!(next_start(&mut snapshots, DUE), Some(0));
+            snapshots.request();
+            assert_eq!(next_start(&mut snapshots, DUE), None);
+            snapshots.end_writing(has_succeeded);
+            assert_eq!(next_start(&mut snapshots, Conditions::default()), Some(start));
         }
     }
 
-    /// Reports that a snapshot is durable and can be offered to other servers.
-    pub fn snapshot_written(&mut self, offer: SnapshotOffer) {
-        self.snapshot_running = false;
-        self.replica.set_snapshot_running(false);
-        self.replicator.offer_snapshot(offer);
-    }
-
-    /// Reports that the last snapshot could not be written.
-    pub fn snapshot_failed(&mut self) {
-        self.snapshot_running = false;
-        self.replica.set_snapshot_running(false);
-        self.has_snapshot_failed = true;
-    }
-
-    /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
-    /// request.
-    pub fn request_snapshot(&mut self) {
-        self.is_snapshot_requested = true;
-    }
-
-    /// Repeats a pending snapshot offer to `node` after its link was interrupted.
-    pub(super) fn reoffer_snapshot(&mut self, node: NodeId) {
-        if self.replicator.progress().iter().any(|peer| peer.node == node && peer.in_snapshot) {
-            self.replicator.snapshot_failed(node);
-        }
-    }
-
-    /// Offers a snapshot again to followers that should be fetching one and are silent.
-    pub(super) fn retry_silent_fetchers(&mut self, now: MonoTime) {
-        for peer in self.replicator.progress() {
-            if peer.in_snapshot
-                && self.links.get(&peer.node).is_none_or(|link| now.since(link.heard) > SNAPSHOT_SILENCE_MS)
-            {
-                self.replicator.snapshot_failed(peer.node);
-            }
-        }
-    }
-
-    fn is_within_entry(&self) -> bool {
-        self.replica.cursor().commands_applied() > 0 || self.replica.cursor().is_within_command()
-    }
-
-    /// Begins a snapshot of the state at the last applied entry.
-    fn start_snapshot(&mut self, is_ahead_of_log: bool) {
-        assert!(!self.is_within_entry(), "invariant 16: a snapshot starts between two entries");
-        self.snapshot_running = true;
-        self.replica.set_snapshot_running(true);
-        self.is_snapshot_requested = false;
-        self.replica.snapshot_taken();
-        let state = self.replica.state().read();
-        let (term, index) = (state.applied_term(), state.applied_index());
-        drop(state);
-        let membership = self.membership.clone();
-        self.effects.push(CoreEffect::WriteSnapshot { term, index, membership, is_ahead_of_log });
-    }
-
-    /// Begins a snapshot if one is due, or if a follower needs a newer one. The caller must begin to walk the state
-    /// before anything else is applied.
-    pub(super) fn start_snapshot_if_due(&mut self, now: MonoTime) {
-        if std::mem::take(&mut self.has_snapshot_failed) {
-            // Without a backoff, a nearly full disk would be filled and cleared continuously.
-            self.no_snapshot_before = now + SNAPSHOT_PAUSE_MS;
-        }
-        if now < self.no_snapshot_before || self.is_within_entry() {
-            return;
-        }
-        let is_wanted = self.replicator.wanted_snapshot().is_some_and(|wanted| self.applied() >= wanted);
-        let is_due = is_wanted || self.is_snapshot_requested || self.replica.snapshot_due();
-        let waits_since = self.snapshot_waits_since.take().unwrap_or(now);
-        if !is_due || self.snapshot_running || self.install.is_some() {
-            return;
-        }
-        let is_ahead_of_log = self.applied > self.replicator.durable();
-        if is_ahead_of_log && now < waits_since + AWAIT_LOG_MS {
-            self.snapshot_waits_since = Some(waits_since);
-        } else {
-            self.start_snapshot(is_ahead_of_log);
-        }
+    #[test]
+    fn a_state_is_installed_with_its_round_and_nothing_is_written_before() {
+        let mut snapshots = Snapshots::default();
+        snapshots.accept(LogIndex(9), Box::default());
+        assert!(snapshots.take_durable(u64::MAX).is_none());
+        snapshots.persist_in(5, LogIndex(9));
+        assert!(snapshots.take_durable(4).is_none() && next_start(&mut snapshots, DUE).is_none());
+        assert_eq!(snapshots.take_durable(5).unwrap().0, LogIndex(9));
+        assert_eq!(next_start(&mut snapshots, DUE), Some(0));
     }
 }

@@ -35,6 +35,7 @@ use ostler_types::{
     ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId,
 };
 
+use super::reconfiguration::keeps_quorum;
 use super::{APPLY_BUDGET_SLICES, Core, CoreEffect, CoreNotice, CoreSettings};
 use crate::cleaner::CleanerSettings;
 use crate::command::CommandBuffer;
@@ -120,7 +121,16 @@ fn replayed(ids: &BTreeSet<u64>, id: u64, entries: &[LogEntry], recovered: Recov
         audit: None,
     };
     let replica = Replica::new(settings, state, vec![inbox.clone()]).after_replay(replayer.finish());
-    let settings = CoreSettings {
+    let lease = Arc::new(Lease::new(Millis(800)));
+    (Core::new(self::settings(), replicator, replica, lease, 1, MonoTime(1_000)), inbox)
+}
+
+fn compare_digest(leader: &mut Core, node: NodeId, index: LogIndex, digest: u64) {
+    leader.agreement.compare(node, index, digest, &leader.replica, &leader.peers, &mut leader.effects);
+}
+
+pub(super) fn settings() -> CoreSettings {
+    CoreSettings {
         placement: Default::default(),
         replicated: Settings::default(),
         cleaner: CleanerSettings::default(),
@@ -130,9 +140,7 @@ fn replayed(ids: &BTreeSet<u64>, id: u64, entries: &[LogEntry], recovered: Recov
         is_standalone: false,
         queue_bytes: 64 << 20,
         ensemble: Arc::default(),
-    };
-    let lease = Arc::new(Lease::new(Millis(800)));
-    (Core::new(settings, replicator, replica, lease, 1, MonoTime(1_000)), inbox)
+    }
 }
 
 impl World {
@@ -257,7 +265,7 @@ impl World {
         let at = node as usize - 1;
         (self.cores[at], self.inboxes[at]) = recovered(&ids, node, self.disks[&node].clone());
         // Each process numbers its reports from another start.
-        self.cores[at].contact = super::SessionReports::new(1, now.get() << 32, now);
+        self.cores[at].reports = super::SessionReports::new(1, now.get() << 32, now);
         for other in ids.into_iter().filter(|&other| other != node) {
             self.core(other).link_down(NodeId(node), true, now);
             self.link(node, other, PEER_VERSION);
@@ -273,8 +281,16 @@ impl World {
     /// Three nodes whose reports need confirmation rounds, as in larger ensembles.
     fn with_rounds() -> World {
         let mut world = World::led_by_first(3);
-        let links = world.cores.iter_mut().flat_map(|core| core.links.values_mut());
-        links.for_each(|link| link.version = crate::peer::DIRECT_ACK_VERSION - 1);
+        for core in &mut world.cores {
+            for node in Vec::from_iter(core.peers.other_nodes()) {
+                core.peers.link_up(
+                    node,
+                    (node.0 as u8).into(),
+                    crate::peer::DIRECT_ACK_VERSION - 1,
+                    world.now,
+                );
+            }
+        }
         world
     }
 
@@ -287,7 +303,7 @@ impl World {
         world.settle();
         world.pass(Millis(500));
         for node in 1..=nodes {
-            assert_eq!(world.core(node).known.0, Some(NodeId(1)));
+            assert_eq!(world.core(node).role.leader(), Some(NodeId(1)));
             assert!(world.core(node).is_serving());
         }
         world.sent.clear();
@@ -373,11 +389,11 @@ fn the_end_of_a_session_does_not_wait_for_more_commands() {
     world.stuck.insert(1);
     world.ask_session(1);
     world.settle();
-    assert!(world.core(1).may_propose());
+    assert!(world.core(1).may_expire());
     assert!(world.core(1).kill(session, now, now.get() as i64));
     world.settle();
     assert_eq!(world.core(1).rounds.in_flight(), 2);
-    assert!(!world.core(1).may_propose(), "no other is ended meanwhile, whose client may come back");
+    assert!(!world.core(1).may_expire(), "no other is ended meanwhile, whose client may come back");
 }
 
 #[test]
@@ -396,7 +412,7 @@ fn every_follower_campaigns_after_the_leader_exits() {
             world.settle();
         }
         assert_eq!(
-            world.core(lagging).known.0,
+            world.core(lagging).role.leader(),
             Some(NodeId(lagging)),
             "node {lagging} campaigns when scheduled"
         );
@@ -428,13 +444,13 @@ fn a_candidate_that_was_too_early_campaigns_again() {
             world.settle();
             world.now += Millis(10);
         }
-        assert_eq!(world.core(early).known.0, None);
+        assert_eq!(world.core(early).role.leader(), None);
         world.core(5 - early).replicator.leader_exited();
         for _ in 0..12 {
             world.settle();
             world.now += Millis(10);
         }
-        assert_eq!(world.core(early).known.0, Some(NodeId(early)));
+        assert_eq!(world.core(early).role.leader(), Some(NodeId(early)));
     }
 }
 
@@ -447,7 +463,7 @@ fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.pass(Millis(1_000));
     assert_eq!(
-        world.core(1).membership.voters,
+        world.core(1).status().membership.voters,
         [NodeId(1), NodeId(2), NodeId(3)],
         "the old disk may only be restarting"
     );
@@ -457,11 +473,11 @@ fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     world.settle();
     world.pass(Millis(300));
     let expected = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(4)] };
-    assert_eq!(world.core(1).membership, expected, "two steps in a quiet ensemble");
+    assert_eq!(world.core(1).status().membership, expected, "two steps in a quiet ensemble");
     let now = world.now;
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
     world.pass(Millis(1_000));
-    assert_eq!(world.core(1).membership, expected, "it has acknowledged nothing");
+    assert_eq!(world.core(1).status().membership, expected, "it has acknowledged nothing");
 }
 
 #[test]
@@ -518,13 +534,13 @@ fn a_linked_disk_from_an_abandoned_replacement_is_proposed_again() {
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
     world.pass(Millis(1_000));
     assert_eq!(
-        world.core(1).membership.voters,
+        world.core(1).status().membership.voters,
         [NodeId(1), NodeId(2), NodeId(3)],
         "the old disk may only be restarting"
     );
     world.pass(Millis(6_000));
     let expected = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(4)] };
-    assert_eq!(world.core(1).membership, expected);
+    assert_eq!(world.core(1).status().membership, expected);
 }
 
 #[test]
@@ -559,15 +575,15 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     world.core(1).link_down(NodeId(3), true, now);
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     let members = world.core(1).replica.state().read().membership().clone();
-    let there = [1_u8, 2, 3].map(|server| world.core(1).is_reachable(&members, server.into(), now));
+    let there = [1_u8, 2, 3].map(|server| world.core(1).peers.is_reachable(server.into(), &members, now));
     assert_eq!(there, [true, true, false]);
     // Without the vote of server 2 nothing could be committed any more, the replacement of server 3 included.
     let core = world.core(1);
-    assert!(!core.keeps_quorum(MembershipChange::AddLearner { node: NodeId(2) }));
-    assert!(core.keeps_quorum(MembershipChange::Remove { node: NodeId(3) }));
-    assert!(core.keeps_quorum(MembershipChange::AddLearner { node: NodeId(4) }));
+    assert!(!keeps_quorum(MembershipChange::AddLearner { node: NodeId(2) }, &core.peers));
+    assert!(keeps_quorum(MembershipChange::Remove { node: NodeId(3) }, &core.peers));
+    assert!(keeps_quorum(MembershipChange::AddLearner { node: NodeId(4) }, &core.peers));
     core.link_up(NodeId(4), 3.into(), PEER_VERSION, now);
-    assert!(core.keeps_quorum(MembershipChange::AddVoter { node: NodeId(4) }), "three of four");
+    assert!(keeps_quorum(MembershipChange::AddVoter { node: NodeId(4) }, &core.peers), "three of four");
 }
 
 #[test]
@@ -578,16 +594,20 @@ fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
     world.core(1).link_down(NodeId(3), true, now);
     let mut members = world.core(1).replica.state().read().membership().clone();
     members.members.get_mut(&Slot(3)).unwrap().node = None;
-    assert!(!world.core(1).is_reachable(&members, 3.into(), now));
+    assert!(!world.core(1).peers.is_reachable(3.into(), &members, now));
     for _ in 0..8 {
         let now = world.now;
         world.core(1).unauthenticated_peer(3.into(), now);
-        assert!(world.core(1).is_reachable(&members, 3.into(), now));
+        assert!(world.core(1).peers.is_reachable(3.into(), &members, now));
         world.pass(Millis(1_000));
     }
-    assert_eq!(world.core(1).membership.voters, [1, 2, 3].map(NodeId), "the old disk keeps its place");
+    assert_eq!(
+        world.core(1).status().membership.voters,
+        [1, 2, 3].map(NodeId),
+        "the old disk keeps its place"
+    );
     let later = world.now + Millis(6_000);
-    assert!(!world.core(1).is_reachable(&members, 3.into(), later));
+    assert!(!world.core(1).peers.is_reachable(3.into(), &members, later));
 }
 
 #[test]
@@ -603,7 +623,7 @@ fn a_leader_whose_disk_has_stopped_hands_over() {
     assert!(
         world.news.iter().any(|(node, news)| *node == 1 && matches!(news, CoreNotice::DiskStalled { .. }))
     );
-    assert_ne!(world.core(2).known.0, Some(NodeId(1)));
+    assert_ne!(world.core(2).role.leader(), Some(NodeId(1)));
     assert_eq!((world.sessions(2), world.sessions(3)), (5, 5));
 }
 
@@ -616,9 +636,9 @@ fn a_leader_whose_state_differs_from_both_followers_stops_serving() {
     }
     let leader = world.core(1);
     let (index, ours) = leader.replica.checkpoints().next_back().unwrap();
-    leader.compare(NodeId(2), index, !ours);
+    compare_digest(leader, NodeId(2), index, !ours);
     assert!(leader.is_serving(), "one follower is no majority");
-    leader.compare(NodeId(3), index, !ours);
+    compare_digest(leader, NodeId(3), index, !ours);
     assert!(!leader.is_serving());
     world.settle();
     assert!(world.news.contains(&(1, CoreNotice::Diverged { index, ours, expected: !ours })));
@@ -630,7 +650,7 @@ fn a_dropped_report_is_sent_again() {
     world.muted.insert(2);
     let session = SessionId(5);
     let now = world.now;
-    world.core(2).contact.heard(FrontendId(0), vec![(session, now)], now, Some(1));
+    world.core(2).reports.heard(FrontendId(0), vec![(session, now)], now, Some(1));
     world.settle();
     world.muted.clear();
     world.core(2).unreachable(NodeId(1));
@@ -685,7 +705,7 @@ fn commands_forwarded_for_another_term_are_dropped() {
     for (term, is_taken) in [(before, false), (term, true)] {
         let frame = PeerFrame::Forward { term, commands: commands.clone(), tickets: Default::default() };
         world.core(1).frame(NodeId(2), frame.encode(), now).unwrap();
-        assert_eq!(!world.core(1).batch.is_empty(), is_taken);
+        assert_eq!(!world.core(1).proposer.batch().is_empty(), is_taken);
     }
 }
 
@@ -758,7 +778,7 @@ fn a_follower_forwards_no_more_than_its_queue_holds() {
     });
     assert!((1_900..=2_000).contains(&forwarded.sum::<usize>()));
     world.muted.clear();
-    world.core(2).forward_again();
+    world.core(2).link_changed(NodeId(1));
     world.settle();
     assert_eq!(world.sessions(2), 500, "the rest follows");
 }
@@ -784,7 +804,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     assert!(world.news.contains(&(2, CoreNotice::Installed { index })));
     world.behind.clear();
     let settings = Settings { extended_types_enabled: true, ..Settings::default() };
-    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(settings));
+    world.core(1).role.tasks_mut().unwrap().propose(&Command::Configure(settings));
     world.settle();
     assert!(world.core(2).replica.state().read().settings().extended_types_enabled);
 }
@@ -810,7 +830,7 @@ fn a_notice_of_removal_counts_only_if_it_is_newer_than_the_snapshot_that_is_bein
         offer(&mut world, 500);
         world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
         world.core(2).handle_not_member(LogIndex(notice));
-        assert_eq!(world.core(2).status.removed, is_removed, "{notice}");
+        assert_eq!(world.core(2).status().removed, is_removed, "{notice}");
     }
 }
 
@@ -919,7 +939,7 @@ fn leader_tasks_start_with_the_first_entry_of_the_term() {
     let core = world.core(1);
     assert!(core.replicator.is_leader());
     assert_eq!(core.applied(), LogIndex(2));
-    assert!(core.leader.is_none() && !core.lease.is_alone() && !core.is_serving());
+    assert!(!core.role.is_leading() && !core.lease.is_alone() && !core.is_serving());
 }
 
 #[test]
@@ -977,12 +997,12 @@ fn unproposed_leader_commands_are_dropped_at_step_down() {
     world.stuck.extend([1, 2]);
     for _ in 0..5 {
         world.ask_session(2);
-        world.core(1).batch.mark_urgent();
+        world.core(1).proposer.batch_mut().mark_urgent();
         world.settle();
     }
     assert!(world.core(1).kill(session, now, now.get() as i64));
     world.settle();
-    assert!(!world.core(1).batch.is_empty(), "it is decided, and waits");
+    assert!(!world.core(1).proposer.batch().is_empty(), "it is decided, and waits");
     world.stuck.clear();
     for node in 1..=3 {
         world.core(node).replicator.leader_exited();

@@ -44,8 +44,6 @@ const MAY_ACT: [&str; 6] = [
 /// Features of tokio that the simulator may use: a scheduler, and timers whose clock it moves. No sockets, files or
 /// signals.
 const SIMULATED_TOKIO: [&str; 4] = ["macros", "rt", "test-util", "time"];
-/// Maximum number of lines in a source file.
-const MAX_LINES: usize = 1_200;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
@@ -395,22 +393,6 @@ fn only_replication_names_the_raft_library() {
         let names = |table: &Table| ["raft", "raft-proto"].iter().any(|raft| table.contains_key(*raft));
         let named = names(&manifest.dependencies) || names(&manifest.dev_dependencies);
         assert_eq!(named, manifest.name == "replication", "`{}` and raft", manifest.name);
-    }
-}
-
-#[test]
-fn no_file_is_a_giant() {
-    let [crates, testing] = crate_groups();
-    let all = [crates, testing, root().join("compat")];
-    let of = |extension| all.iter().flat_map(move |directory| files(directory, extension));
-    for path in of("rs").chain(of("py")).chain(of("java")).chain(of("go")).chain(of("c")) {
-        // Skip installed and built files, and the frozen files of earlier releases.
-        let others = [".work", "target", "node_modules", "released"].map(Some);
-        if path.components().any(|part| others.contains(&part.as_os_str().to_str())) {
-            continue;
-        }
-        let lines = read(&path).lines().count();
-        assert!(lines <= MAX_LINES, "{} has {lines} lines: split it by its reasons to change", shown(&path));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Checks that the top-level modules of the server's crates, and the folders of the frontend, import each other in one direction.
+//! Checks that the top-level modules of the server's crates, the folders of the frontend and the parts of the core import each other in one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -140,6 +140,22 @@ fn folders_of_the_frontend_import_in_one_direction() {
     let allowed = HOLDS_LATER_STATE
         .map(|(file, later)| (file.to_owned(), later.iter().map(|&name| name.to_owned()).collect()));
     assert_eq!(backwards, Imports::from(allowed));
+}
+
+#[test]
+fn parts_of_the_core_never_name_it_and_form_no_import_cycle() {
+    let mut imports = Imports::new();
+    // The leak check is test support, which has to list the fields of `Core`.
+    let is_part = |path: &[String]| path[0] == "core" && path.get(1).is_some_and(|name| name != "leak_check");
+    for (path, text) in modules_of("engine").iter().filter(|(path, _)| is_part(path)) {
+        assert!(!has_word(text, "Core"), "`{}` names `Core`: pass it what it needs", path.join("::"));
+        for prefix in ["crate::core::".to_owned(), "super::".repeat(path.len() - 1)] {
+            let names = text.split(&prefix).skip(1).flat_map(first_segments).filter(|name| *name != path[1]);
+            imports.entry(path[1].clone()).or_default().extend(names.map(str::to_owned));
+        }
+    }
+    assert!(imports["role"].contains("reconfiguration"), "no imports found");
+    assert_eq!(cyclic_part(imports), Imports::new());
 }
 
 #[test]

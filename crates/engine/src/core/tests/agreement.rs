@@ -74,8 +74,8 @@ fn a_silent_follower_does_not_count_for_the_leader() {
 fn three_different_states_have_no_majority() {
     let mut world = compared(3, &[]);
     let (index, ours) = world.core(1).replica.checkpoints().next_back().unwrap();
-    world.core(1).compare(NodeId(2), index, ours ^ 1);
-    world.core(1).compare(NodeId(3), index, ours ^ 2);
+    super::compare_digest(world.core(1), NodeId(2), index, ours ^ 1);
+    super::compare_digest(world.core(1), NodeId(3), index, ours ^ 2);
     assert!(world.core(1).is_serving());
 }
 
@@ -100,7 +100,7 @@ fn only_the_last_comparison_with_a_follower_counts() {
     let (index, ours) = world.core(1).replica.checkpoints().next_back().unwrap();
     world.news.clear();
     for digest in [!ours, ours, !ours] {
-        world.core(1).compare(NodeId(2), index, digest);
+        super::compare_digest(world.core(1), NodeId(2), index, digest);
     }
     world.settle();
     assert_eq!(world.news, vec![(1, CoreNotice::PeerDiverged { node: NodeId(2), index }); 2]);

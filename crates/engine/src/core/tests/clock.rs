@@ -80,7 +80,7 @@ fn the_next_leader_continues_the_witnessed_time() {
     world.pass(Millis(60_000));
     assert!(world.core(1).hand_over());
     world.pass(Millis(1_000));
-    let leader = world.core(1).known.0.unwrap().0;
+    let leader = world.core(1).role.leader().unwrap().0;
     assert_ne!(leader, 1);
     write(&mut world, leader);
     let passed = last_report(&mut world, 3).1.unwrap() - before;
@@ -102,7 +102,7 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
     assert!(world.core(1).hand_over());
     world.settle();
     world.pass(Millis(1_000));
-    assert_ne!(world.core(1).known.0, Some(NodeId(1)));
+    assert_ne!(world.core(1).role.leader(), Some(NodeId(1)));
     assert!(last_report(&mut world, 1).0.abs() < 2_000);
     assert!(
         !world.news.iter().any(|(_, news)| matches!(news, CoreNotice::ClockAlarm(_))),
@@ -123,7 +123,7 @@ fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
     }
     assert!(world.core(1).hand_over());
     world.settle();
-    let leader = world.core(1).known.0.unwrap().0;
+    let leader = world.core(1).role.leader().unwrap().0;
     assert_ne!(leader, 1);
     let later = world.now + Millis(6_000);
     assert_eq!(world.core(leader).log_time(later, later.get() as i64).time_ms, later.get() as i64);
@@ -156,11 +156,11 @@ fn witnessed_time_does_not_start_while_a_server_joins() {
     let stamp = Moment { time_ms: 1, witnessed_ms: 0 };
     // The old disk of server 3 is removed, and the new one has not joined yet.
     state.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(4) }, None);
-    leader.membership.voters = vec![NodeId(1), NodeId(2)];
-    assert_eq!(leader.stamped(stamp, MonoTime(1_000)), None);
+    leader.peers.set_nodes(super::Nodes { voters: vec![NodeId(1), NodeId(2)], learners: Vec::new() });
+    assert_eq!(leader.clock.stamp_entry(stamp, &state, &leader.peers, MonoTime(1_000)), None);
     let begun = state.read().membership().pending.as_ref().unwrap().begun;
     state.write().apply(&Command::AbandonReconfig { begun, error: ostler_types::ErrorCode::NoNode }, None);
-    assert_eq!(leader.stamped(stamp, MonoTime(1_000)), Some(0));
+    assert_eq!(leader.clock.stamp_entry(stamp, &state, &leader.peers, MonoTime(1_000)), Some(0));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn restart_with(world: &mut World, listed: &[u8], adopts_all_lines: bool) {
     let core = world.core(1);
     core.expansion = crate::core::expansion::ExpansionProgress::new(now);
     // The frontend has no connections, so it holds back no expiry.
-    core.contact.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
+    core.reports.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
     core.settings.own_members = listed.iter().map(member).collect();
     core.settings.adopts_all_lines = adopts_all_lines;
 }

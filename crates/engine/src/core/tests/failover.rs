@@ -139,9 +139,10 @@ fn only_the_messages_of_the_dead_leaders_term_are_taken_for_its_last() {
     let term = core.status().term;
     core.link_down(NodeId(2), false, now);
     core.link_down(NodeId(1), true, now);
-    assert!(core.is_from_dead_leader(NodeId(1), term));
-    assert!(!core.is_from_dead_leader(NodeId(1), Term(term.0 + 1)), "it has started again, and leads");
-    assert!(!core.is_from_dead_leader(NodeId(2), term));
+    let is_late = |node, term| core.campaigns.is_from_dead_leader(node, term, view!(core));
+    assert!(is_late(NodeId(1), term));
+    assert!(!is_late(NodeId(1), Term(term.0 + 1)), "it has started again, and leads");
+    assert!(!is_late(NodeId(2), term));
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn a_verdict_about_a_proxy_reaches_no_server_of_an_earlier_release() {
         [1, 2].into_iter().for_each(|node| world.core(node).link_down(NodeId(3), true, now));
         world.pass(Millis(1_500));
         let [logged, received] = [1, 2].map(|node| {
-            let findings = &mut world.core(node).findings.all;
+            let findings = world.core(node).findings.all_mut();
             findings.are_verdicts_logged |= node == 2;
             findings.of_expiry((session, generation), slot, false, now)
         });

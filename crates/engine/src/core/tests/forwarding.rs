@@ -121,7 +121,7 @@ fn commands_are_forwarded_again_if_the_same_server_leads_in_a_new_term() {
     world.pass(Millis(1_000));
     assert!(world.core(3).hand_over());
     world.pass(Millis(1_000));
-    assert_eq!((world.core(3).known.0, world.sessions(1)), (Some(NodeId(1)), 1));
+    assert_eq!((world.core(3).role.leader(), world.sessions(1)), (Some(NodeId(1)), 1));
     world.muted.clear();
     world.dead.clear();
     world.pass(Millis(200));
@@ -176,7 +176,9 @@ fn writes_that_wait_in_the_schedule_survive_a_broken_link_and_a_new_leader() {
     world.stuck.clear();
     world.pass(Millis(3_000));
     assert!(!world.core(1).is_leader());
-    assert!((1..=3).all(|node| world.core(node).is_settled() && world.core(node).schedule.is_empty()));
+    assert!(
+        (1..=3).all(|node| world.core(node).is_settled() && world.core(node).proposer.schedule().is_empty())
+    );
 }
 
 #[test]
@@ -190,9 +192,9 @@ fn writes_with_many_events_wait_only_for_a_follower_with_watchers() {
         world.stuck.insert(3);
         (1..=10).for_each(|sequence| write_with_events(&mut world, 2, sequence, event_cost));
         world.pass(Millis(100));
-        assert_eq!(world.core(1).schedule.is_empty(), !waits);
+        assert_eq!(world.core(1).proposer.schedule().is_empty(), !waits);
         world.pass(Millis(1_500));
-        assert!(world.core(1).schedule.is_empty(), "the wait has a timeout");
+        assert!(world.core(1).proposer.schedule().is_empty(), "the wait has a timeout");
     }
 }
 

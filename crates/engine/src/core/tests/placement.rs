@@ -167,7 +167,8 @@ fn a_stopping_leader_has_a_successor_after_every_tick() {
         world.now += TICK_MS;
         let now = world.now;
         (1..=3).for_each(|node| world.core(node).tick(now));
-        assert!(world.core(1).any_successor(now).is_some(), "{tick}");
+        let core = world.core(1);
+        assert!(core.service.any_successor(&core.placement, view!(core), now).is_some(), "{tick}");
         world.settle();
     }
 }

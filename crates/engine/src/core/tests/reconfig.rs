@@ -10,7 +10,7 @@ use crate::peer::ANY_ID_VERSION;
 fn ensemble(nodes: u64) -> World {
     let mut world = World::led_by_first(nodes);
     let settings = Settings { reconfig_enabled: true, skip_acl: true, ..Settings::default() };
-    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(settings));
+    world.core(1).role.tasks_mut().unwrap().propose(&Command::Configure(settings));
     world.ask_session(1);
     world.settle();
     world
@@ -425,7 +425,7 @@ fn unedited_lines_count_only_for_the_same_edit_of_another_voter() {
 fn observers_count_for_no_majority_of_edited_lines() {
     let mut world = ensemble(5);
     reconfig(&mut world, 1, &[4, 5], "observer", "");
-    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(Settings::default()));
+    world.core(1).role.tasks_mut().unwrap().propose(&Command::Configure(Settings::default()));
     pass_edited(&mut world, &[3, 4, 5], &[1, 3, 4, 5]);
     assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![4, 5]]);
     pass_edited(&mut world, &[1, 3], &[1, 3, 4, 5]);

@@ -19,7 +19,7 @@ pub(super) fn frames(world: &World, from: u64, to: u64) -> impl Iterator<Item = 
 /// A client of `node` waits for a barrier, so that it reports at once.
 pub(super) fn ask_barrier(world: &mut World, node: u64, ticket: u64) {
     let now = world.now;
-    world.core(node).contact.heard(FrontendId(0), vec![(SessionId(5), now)], now, Some(ticket));
+    world.core(node).reports.heard(FrontendId(0), vec![(SessionId(5), now)], now, Some(ticket));
 }
 
 /// The newest report that `node` has sent to node 1.
@@ -97,7 +97,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
 /// Restarts the process of node 2.
 fn restart_second(world: &mut World, nonce: u64) {
     let now = world.now;
-    world.core(2).contact = SessionReports::new(1, nonce, now);
+    world.core(2).reports = SessionReports::new(1, nonce, now);
     world.core(1).link_up(NodeId(2), 2.into(), VERSION, now);
 }
 
@@ -194,7 +194,7 @@ fn contact_and_barriers_wait_until_the_commit_index_is_applied() {
 fn listen(world: &mut World, ms: Millis) {
     for _ in 0..ms.get() / TICK_MS.get() {
         let now = world.now;
-        world.core(2).contact.heard(FrontendId(0), vec![], now, None);
+        world.core(2).reports.heard(FrontendId(0), vec![], now, None);
         world.pass(TICK_MS);
     }
 }
@@ -208,11 +208,11 @@ fn reported_activity_is_dated_by_the_send_time() {
     let [(_, session)] = world.core(1).deadlines(MonoTime::ZERO)[..] else { panic!("one session") };
     listen(&mut world, Millis(1_000));
     let heard = world.now;
-    world.core(2).contact.heard(FrontendId(0), vec![(session, heard)], heard, None);
+    world.core(2).reports.heard(FrontendId(0), vec![(session, heard)], heard, None);
     listen(&mut world, Millis(3_900));
     let silent = |world: &mut World| {
         let now = world.now;
-        world.core(1).leader.as_ref().unwrap().expiry.silent_ms(session, now)
+        world.core(1).role.tasks().unwrap().expiry.silent_ms(session, now)
     };
     assert_eq!(silent(&mut world), Some(Millis(3_900)));
     // The report after next is delayed until the session's 4 s timeout has passed.
@@ -227,7 +227,7 @@ fn reported_activity_is_dated_by_the_send_time() {
     world.core(1).advance(now, now.get() as i64).unwrap();
     // The report does not cover the time since it was sent, during which the client was active.
     let touched = heard + Millis(3_980);
-    world.core(2).contact.heard(FrontendId(0), vec![(session, touched)], now, None);
+    world.core(2).reports.heard(FrontendId(0), vec![(session, touched)], now, None);
     listen(&mut world, Millis(500));
     assert_eq!((world.sessions(2), silent(&mut world)), (1, Some(world.now - touched)));
     listen(&mut world, Millis(5_000));
@@ -301,7 +301,7 @@ fn a_deposed_leader_reports_its_barrier_as_a_follower() {
     }
     world.core(2).replicator.campaign();
     world.pass(Millis(200));
-    assert_eq!(world.core(1).known.0, Some(NodeId(2)));
+    assert_eq!(world.core(1).role.leader(), Some(NodeId(2)));
     assert_eq!(passed(&world, 1), [2], "the newest speaks for both");
 }
 
@@ -386,7 +386,8 @@ fn the_confirmation_of_a_round_counts_for_those_before_it() {
         world.skip(Millis(30));
     }
     let commit = world.core(1).applied();
-    world.core(1).confirmed(u64::MAX, commit);
+    let core = world.core(1);
+    core.reports.confirmed(u64::MAX, commit, core.role.tasks_mut(), &mut core.replicator, &mut core.effects);
     world.settle();
     assert_eq!(contact(&mut world, 1), world.now);
     for node in [2, 3] {
@@ -407,7 +408,7 @@ fn a_new_link_to_the_leader_gets_a_report_at_once_of_when_each_session_was_heard
     let mut world = World::led_by_first(2);
     let (session, now) = (SessionId(5), world.now);
     let touches = [30, 10, 20].map(|ago_ms| (session, now - Millis(ago_ms)));
-    world.core(2).contact.heard(FrontendId(0), touches.into(), now, None);
+    world.core(2).reports.heard(FrontendId(0), touches.into(), now, None);
     world.link(1, 2, VERSION);
     world.settle();
     assert_eq!(last_report(&world, 2).touches, [(session, 10)]);
@@ -457,12 +458,12 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
     let (session, now) = (SessionId(7), world.now);
     let served_ms = world.core(2).lease.length(TIMEOUT_MS);
     assert!(served_ms > Millis::from(TIMEOUT_MS));
-    world.core(1).leader.as_mut().unwrap().expiry.add(session, Generation(1), TIMEOUT_MS, Slot(2), now);
+    world.core(1).role.tasks_mut().unwrap().expiry.add(session, Generation(1), TIMEOUT_MS, Slot(2), now);
     ask_barrier(&mut world, 2, 1);
     world.settle();
     let expected = [(now + served_ms + Millis::from(TIMEOUT_MS), session)];
     assert_eq!(world.core(1).deadlines(now + Millis(5_000)), expected, "its reports have ended");
-    let expiry = &mut world.core(1).leader.as_mut().unwrap().expiry;
+    let expiry = &mut world.core(1).role.tasks_mut().unwrap().expiry;
     expiry.add(session, Generation(2), TIMEOUT_MS, Slot(9), now);
     assert_eq!(world.core(1).deadlines(now), expected, "its server has never reported");
 }

@@ -78,7 +78,7 @@ fn a_server_with_a_full_backlog_neither_leads_nor_serves() {
             world.ask_session(3);
             world.settle();
         }
-        assert!(world.core(stuck).is_held_by_own_disk());
+        assert!(crate::core::proposer::is_held_by_own_disk(&world.core(stuck).replicator));
         world.pass_full(Millis(2_500), &[]);
         assert!(world.core(3).replica.is_settled() && !world.core(stuck).is_leader());
         assert_eq!(
@@ -206,13 +206,13 @@ fn an_expiry_is_proposed_although_resumes_keep_the_disk_busy() {
     world.settle();
     let now = world.now;
     let [(_, resumed), _] = world.core(1).deadlines(now)[..] else { panic!("two sessions") };
-    world.core(1).contact.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
+    world.core(1).reports.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
     world.stuck.insert(1);
     for serial in 0..20 {
         resume(&mut world, 1, resumed, serial);
         world.pass(Millis(250));
     }
     let core = world.core(1);
-    let entries = core.replicator.entries(core.applied, core.replicator.last_index()).unwrap();
+    let entries = core.replicator.entries(core.applied(), core.replicator.last_index()).unwrap();
     assert!(crate::batch::ends_and_attaches(&entries, 0).any(|(session, _)| session != resumed));
 }

@@ -130,9 +130,9 @@ fn counters_are_bounded_ahead_of_a_subtree_restore() {
     const RESTORE: [u8; 9] = [0, 0, 0, 5, 22, 0, 0, 0, 1];
     let mut world = with_newest_level();
     let core = world.core(1);
-    core.batch.append(&RESTORE);
+    core.proposer.batch_mut().append(&RESTORE);
     core.bound_counters();
-    let [configure, restore] = core.batch.take(usize::MAX, 0, None).try_into().unwrap();
+    let [configure, restore] = core.proposer.batch_mut().take(usize::MAX, 0, None).try_into().unwrap();
     assert!(configure.ends_with(&Settings::BOUNDED_COUNTERS.to_be_bytes()) && restore.ends_with(&RESTORE));
 }
 

@@ -55,10 +55,10 @@ use ostler_tree::{Command, Moment, ServerLines, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
-use crate::batch::ends_and_attaches;
-use crate::expiry::Leases;
+use crate::codec::batch::ends_and_attaches;
 use crate::identity::{Conflict, Conflicts};
 use crate::leader::Leader;
+use crate::leader::expiry::Leases;
 use crate::peer::{self, PeerFrame, Report};
 use crate::placement::{Move, MoveRefusal, TransferReason};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SlowCommands};

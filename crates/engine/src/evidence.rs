@@ -13,7 +13,7 @@ use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
-use crate::command::{CommandError, Fields};
+use crate::codec::command::{CommandError, Fields};
 
 /// A finding may reach the leader this much earlier than the report of the heartbeat that preceded it.
 const REPORT_LAG_MS: Millis = Millis(400);

@@ -45,9 +45,9 @@ use ostler_wire::Limits;
 
 use crate::audit::Audit;
 use crate::auth::AuthSettings;
-use crate::command::CommandBuffer;
-use crate::inbox::Inbox;
+use crate::codec::command::CommandBuffer;
 use crate::replica::{FrontendRequests, Handshake};
+use crate::shared::inbox::Inbox;
 use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, Migration, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
@@ -208,7 +208,7 @@ pub enum Effect {
 pub struct Frontend {
     id: FrontendId,
     settings: FrontendSettings,
-    state: Arc<crate::turnstile::Reader<State>>,
+    state: Arc<crate::shared::turnstile::Reader<State>>,
     inbox: Arc<Inbox>,
     stats: Arc<FrontendStats>,
     connections: Connections,
@@ -264,7 +264,7 @@ impl Frontend {
         Frontend {
             id,
             settings,
-            state: Arc::new(crate::turnstile::Reader::new(state, inbox.turnstile.clone())),
+            state: Arc::new(crate::shared::turnstile::Reader::new(state, inbox.turnstile.clone())),
             inbox,
             stats,
             connections: Connections::default(),

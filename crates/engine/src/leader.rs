@@ -1,16 +1,19 @@
 //! Tasks that only the leader runs: session expiry and the cleaner.
 
+pub(crate) mod cleaner;
+pub(crate) mod expiry;
+
 use ostler_fairness::{Run, SessionWork, Tickets};
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
 
-use crate::batch::BatchBuilder;
-use crate::cleaner::{Cleaner, CleanerSettings};
-use crate::command::{CommandBuffer, session_taken_by, split_commands};
+use crate::codec::batch::BatchBuilder;
+use crate::codec::command::{CommandBuffer, session_taken_by, split_commands};
 use crate::evidence::Findings;
-use crate::expiry::{Expiry, ExpirySettings, Leases};
+use cleaner::{Cleaner, CleanerSettings};
+use expiry::{Expiry, ExpirySettings, Leases};
 
 /// State of the leader's tasks in one term. Created when the first entry of the term is applied, so that all earlier
 /// entries are applied too. Unproposed commands are dropped at the end of the term, and the next leader generates its

@@ -13,58 +13,39 @@
 //!
 //! `now` is always a monotonic time in milliseconds, from a clock that keeps running during a suspend.
 
-mod apply_guard;
 mod audit;
 mod auth;
-mod batch;
-mod cleaner;
-mod command;
+mod codec;
 mod core;
-mod deadlines;
 mod disconnect;
-mod ensemble_view;
 mod evidence;
-mod expiry;
 mod frontend;
-mod group_commit;
 pub mod identity;
-mod inbox;
 mod leader;
-mod lease;
-mod migration;
-mod operation;
 mod peer;
-mod pending;
 mod placement;
 mod replay;
 mod replica;
-mod reply;
-mod sender_clock;
 mod service;
+mod shared;
 mod stalls;
-mod turnstile;
 
-pub use apply_guard::BetweenSteps;
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
 pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, hash_secret, peer_id};
-pub use batch::{ProposalSizes, Proposals};
-pub use cleaner::CleanerSettings;
-pub use command::{CommandError, membership_context, parse_membership_context};
+pub use codec::batch::{ProposalSizes, Proposals};
+pub use codec::command::{CommandError, membership_context, parse_membership_context};
 pub use core::{
     Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Expansion, Persist, SpaceElsewhere,
 };
-pub use ensemble_view::EnsembleView;
 pub use evidence::SessionEvidence;
-pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
     Admission, ApiRequest, Authenticator, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo,
     Effect, Frontend, FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer,
     LoginStep, Mac, Namespaces, Output, PathStats, ProxySupport, ReadMemory, SnapshotName, SnapshotRead,
     Traffic, WatchInfo,
 };
-pub use inbox::{Inbox, Publication, Published};
-pub use lease::Lease;
-pub use migration::Migration;
+pub use leader::cleaner::CleanerSettings;
+pub use leader::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
     Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, DeletionSearch, Evidence, Finding,
@@ -80,11 +61,16 @@ pub use replay::{
     DeleteRequest, Replayer, Selection, delete_requests, has_client_write, replay, replay_selected,
     replay_until, time_of,
 };
+pub use replica::apply_guard::BetweenSteps;
 pub use replica::{FrontendRequests, Handshake, Replayed, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
     Degradation, Echo, HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport,
     ServiceTimes, ServiceView,
 };
+pub use shared::ensemble_view::EnsembleView;
+pub use shared::inbox::{Inbox, Publication, Published};
+pub use shared::lease::Lease;
+pub use shared::migration::Migration;
 
 /// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

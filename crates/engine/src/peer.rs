@@ -7,7 +7,7 @@ use ostler_tree::{ServerLines, Settings};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
-use crate::command::{CommandBuffer, CommandError, Fields, put_lines};
+use crate::codec::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
 use crate::service::{ServiceFrame, put_ms};
 

@@ -12,8 +12,8 @@ use ostler_types::NodeId;
 use ostler_types::time::MonoTime;
 
 use crate::SharedState;
-use crate::batch::{Batch, split_entry};
-use crate::command::{AuthCache, DecodedCommand};
+use crate::codec::batch::{Batch, split_entry};
+use crate::codec::command::{AuthCache, DecodedCommand};
 use crate::core::CoreError;
 use crate::replica::{ApplyBudget, Replayed, Replica, ReplicaSettings};
 
@@ -201,8 +201,8 @@ mod tests {
     use ostler_types::{LogIndex, Slot, Term};
 
     use super::*;
-    use crate::batch::BatchBuilder;
-    use crate::command::CommandBuffer;
+    use crate::codec::batch::BatchBuilder;
+    use crate::codec::command::CommandBuffer;
 
     fn entry(index: u64, data: Bytes) -> LogEntry {
         LogEntry { term: Term(1), index: LogIndex(index), kind: EntryKind::Normal, data }

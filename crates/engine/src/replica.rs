@@ -3,11 +3,13 @@
 //! The replica works the same on leader and followers; the core tracks the leader. Commands stay in
 //! [`Pending`] until apply has processed them, even across leader changes.
 
+pub(crate) mod apply_guard;
 mod audited;
 mod cursor;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod outbox;
+pub(crate) mod pending;
 pub(crate) mod restore_subtree;
 mod resumes;
 mod snapshot_interval;
@@ -30,23 +32,23 @@ use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, LogIndex, NodeId, ServerId, SessionId, Slot, WriteId, Zxid};
 
-use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
-use crate::batch::Batch;
-use crate::command::{
+use crate::codec::batch::Batch;
+use crate::codec::command::{
     AuthCache, CommandBuffer, DecodedCommand, Key, LoggedRequest, ProgramAnnouncement,
     parse_membership_context,
 };
-use crate::inbox::{Inbox, Published};
+use crate::codec::reply;
 use crate::leader::Leader;
-use crate::pending::{Pending, Waiter};
-use crate::reply;
+use crate::shared::inbox::{Inbox, Published};
 use crate::{CommandError, ConnToken, FrontendId, SharedState};
 use crate::{Evidence, Finding};
+use apply_guard::{ApplyGuard, BetweenSteps};
 use audited::Audited;
 pub(crate) use cursor::{ApplyBudget, SlowCommands};
 use cursor::{ApplyCursor, SuspendedCommand};
 use outbox::Outbox;
+use pending::{Pending, Waiter};
 pub(crate) use snapshot_interval::LogAmount;
 use snapshot_interval::SnapshotInterval;
 

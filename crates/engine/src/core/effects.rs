@@ -7,8 +7,8 @@ use ostler_types::time::Millis;
 use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::FrontendId;
-use crate::command::CommandError;
-use crate::expiry::ExpiryAlarm;
+use crate::codec::command::CommandError;
+use crate::leader::expiry::ExpiryAlarm;
 use crate::peer::{FrameError, PeerFrame};
 use crate::placement::TransferReason;
 use crate::replica::SessionEnd;

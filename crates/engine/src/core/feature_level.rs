@@ -6,7 +6,7 @@ use ostler_tree::{Settings, State};
 
 use super::peers::Peers;
 use super::settings::CoreSettings;
-use crate::batch::BatchBuilder;
+use crate::codec::batch::BatchBuilder;
 use crate::peer::feature_level_of;
 
 /// Returns this server's replicated settings at the level that is needed and possible before `batch`. Those in the state may still be

@@ -4,6 +4,8 @@
 //! * No command outlasts a change of the leader or the term here. Its server forwards it again.
 //! * A session whose resume waits in the schedule counts as heard, so that no expiry overtakes the resume.
 
+mod group_commit;
+
 use bytes::Bytes;
 use ostler_fairness::{LogSchedule, Run, SessionWork};
 use ostler_replication::{LogEntry, ProposeError, Replicator};
@@ -15,10 +17,10 @@ use super::durability::PendingRounds;
 use super::slow_commits::{CommitTimer, OVERDUE_MS, STALLED_MS};
 use super::view::View;
 use crate::SharedState;
-use crate::batch::{Batch, BatchBuilder};
-use crate::command::{CommandBuffer, session_taken_by, split_commands};
-use crate::group_commit::GroupCommit;
+use crate::codec::batch::{Batch, BatchBuilder};
+use crate::codec::command::{CommandBuffer, session_taken_by, split_commands};
 use crate::leader::{EXPIRIES, Leader};
+use group_commit::GroupCommit;
 
 /// Maximum number of rounds that are neither durable nor committed. At the limit, further commands accumulate into one entry.
 const MAX_ROUNDS_IN_FLIGHT: usize = 2;

@@ -19,7 +19,7 @@ use super::edited_lines::EditedLines;
 use super::expansion::ExpansionProgress;
 use super::peers::Peers;
 use super::settings::CoreSettings;
-use crate::command::membership_context;
+use crate::codec::command::membership_context;
 use crate::peer::LINES_VERSION;
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.

@@ -142,7 +142,7 @@ mod tests {
     use ostler_types::Slot;
 
     use super::*;
-    use crate::expiry::Leases;
+    use crate::leader::expiry::Leases;
 
     fn led_by(node: u64, term: u64) -> Leadership {
         Leadership { leader: Some(NodeId(node)), term: Term(term) }

@@ -16,8 +16,8 @@ use super::peers::Peers;
 use super::placement::{Placement, longest_log};
 use super::view::View;
 use crate::peer::{PeerFrame, SERVICE_VERSION};
-use crate::pending::ChunkRef;
 use crate::placement::Succession;
+use crate::replica::pending::ChunkRef;
 use crate::service::{
     Echo, Gauge, MemberService, Presence, RoundTrip, RoundTrips, ServiceFrame, ServiceReport, ServiceTimes,
     ServiceView, Timer,

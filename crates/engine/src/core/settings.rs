@@ -7,8 +7,8 @@ use ostler_tree::{Member, Settings};
 use ostler_types::ServerId;
 
 use crate::EnsembleView;
-use crate::cleaner::CleanerSettings;
-use crate::expiry::ExpirySettings;
+use crate::leader::cleaner::CleanerSettings;
+use crate::leader::expiry::ExpirySettings;
 use crate::placement::PlacementSettings;
 
 /// Configuration of the core.

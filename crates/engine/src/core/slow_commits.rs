@@ -7,7 +7,7 @@ use ostler_replication::Replicator;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, Term};
 
-use crate::batch::ends_and_attaches;
+use crate::codec::batch::ends_and_attaches;
 use crate::replica::{Handshake, Replica};
 
 /// A commit is overdue after this time.

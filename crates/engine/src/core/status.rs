@@ -5,8 +5,8 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, Term, Zxid};
 
 use super::expansion::Expansion;
-use crate::batch::Proposals;
-use crate::expiry::ExpiryStatus;
+use crate::codec::batch::Proposals;
+use crate::leader::expiry::ExpiryStatus;
 
 /// Status of this server, for monitoring.
 #[derive(Clone, Debug, Default)]

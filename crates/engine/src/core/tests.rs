@@ -37,12 +37,12 @@ use ostler_types::{
 
 use super::reconfiguration::keeps_quorum;
 use super::{APPLY_BUDGET_SLICES, Core, CoreEffect, CoreNotice, CoreSettings};
-use crate::cleaner::CleanerSettings;
-use crate::command::CommandBuffer;
-use crate::expiry::ExpirySettings;
-use crate::inbox::Inbox;
+use crate::codec::command::CommandBuffer;
+use crate::leader::cleaner::CleanerSettings;
+use crate::leader::expiry::ExpirySettings;
 use crate::peer::{PeerFrame, Report, VERSION as PEER_VERSION};
 use crate::replica::{FrontendRequests, Handshake, Replica, ReplicaSettings};
+use crate::shared::inbox::Inbox;
 use crate::{ConnId, ConnToken, FrontendId, Lease};
 
 const TICK_MS: Millis = Millis(50);

@@ -34,7 +34,7 @@ pub use ostler_recorder::ConnectionEnd;
 
 use crate::ConnToken;
 use crate::auth::address_identity;
-use crate::command::{EncodedAuth, NumberedWrite};
+use crate::codec::command::{EncodedAuth, NumberedWrite};
 
 use heartbeats::Activity;
 

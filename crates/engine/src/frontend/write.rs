@@ -21,8 +21,8 @@ use super::request::request_queue::Wait;
 use super::request::write_request::{Step, WriteRequest};
 use super::request::{ClientRequest, RequestContext, Stop, require};
 use crate::ConnId;
-use crate::command::NumberedWrite;
-use crate::operation::to_operation;
+use crate::codec::command::NumberedWrite;
+use crate::codec::operation::to_operation;
 
 /// The close of a session with more ephemeral znodes than this is charged to its client.
 const UNCHARGED_EPHEMERALS: usize = 256;

@@ -8,10 +8,10 @@ use ostler_wire::put_back;
 
 use super::{replay_until, split};
 use crate::SharedState;
-use crate::batch::{Batch, BatchBuilder};
-use crate::command::{AuthCache, CommandBuffer, CommandError, DecodedCommand, LoggedRequest};
+use crate::codec::batch::{Batch, BatchBuilder};
+use crate::codec::command::{AuthCache, CommandBuffer, CommandError, DecodedCommand, LoggedRequest};
+use crate::codec::operation::to_restore_operation;
 use crate::core::CoreError;
-use crate::operation::to_restore_operation;
 use crate::replica::restore_subtree::pieces;
 
 /// Is shown each command that names znodes, with the state before it.

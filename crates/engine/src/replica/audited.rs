@@ -9,9 +9,9 @@ use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
 
 use super::{Lane, Replica, SLICE, restore_subtree};
-use crate::apply_guard::ApplyGuard;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct};
-use crate::command::{DecodedCommand, LoggedRequest};
+use crate::codec::command::{DecodedCommand, LoggedRequest};
+use crate::replica::apply_guard::ApplyGuard;
 
 /// ZooKeeper's name for this audit operation.
 const EPHEMERAL_DELETED: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";

@@ -10,7 +10,7 @@ use ostler_tree::State;
 use ostler_tree::incremental_apply::STEP;
 
 use crate::FrontendId;
-use crate::inbox::{Inbox, Publication, Published};
+use crate::shared::inbox::{Inbox, Publication, Published};
 
 pub(super) struct Outbox {
     inboxes: Arc<[Arc<Inbox>]>,

@@ -6,9 +6,9 @@ use ostler_types::{AuthId, ErrorCode, WriteId, Xid};
 use ostler_wire::put_back;
 
 use super::Replica;
-use crate::apply_guard::ApplyGuard;
-use crate::operation::to_restore_operation;
-use crate::reply;
+use crate::codec::operation::to_restore_operation;
+use crate::codec::reply;
+use crate::replica::apply_guard::ApplyGuard;
 
 /// Memory overhead per step during a restore, in bytes: its decoded form, its undo record and its events. Excludes the
 /// encoded step and the new tree.

@@ -7,8 +7,8 @@ use ostler_tree::{SecretChange, State};
 use ostler_types::{Generation, SessionId};
 
 use super::{Handshake, Replica};
-use crate::command::{Key, key_in_log, timeout_of_attach};
-use crate::inbox::Published;
+use crate::codec::command::{Key, key_in_log, timeout_of_attach};
+use crate::shared::inbox::Published;
 
 impl Replica {
     pub(crate) fn has_unaccepted_resumes(&self) -> bool {

@@ -4,7 +4,7 @@ use ostler_types::Xid;
 use ostler_wire::Request;
 
 use super::*;
-use crate::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
+use crate::codec::command::{EncodedAuth, NumberedWrite, ProgramAnnouncement};
 
 /// Submits a frontend's requests to the core of `node`.
 pub(super) fn receive(world: &mut World, node: u64, commands: CommandBuffer) {

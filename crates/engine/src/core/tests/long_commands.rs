@@ -5,7 +5,7 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request};
 
 use super::clients::{session_of, write};
 use super::*;
-use crate::lease::LeaseState;
+use crate::shared::lease::LeaseState;
 
 const TIMEOUT_MS: u32 = 4_000;
 /// With paths of 64 KiB, each takes four steps. An iteration takes 256.

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use super::*;
-use crate::expiry::ExpiryAlarm;
+use crate::leader::expiry::ExpiryAlarm;
 
 const SESSIONS: usize = 200;
 const PER_SECOND: u32 = 100;

@@ -4,9 +4,9 @@ use ostler_wire::Request;
 
 use super::clients::{receive, session_of, write_as};
 use super::*;
-use crate::command::ProgramAnnouncement;
-use crate::inbox::Published;
+use crate::codec::command::ProgramAnnouncement;
 use crate::replica::end_of_replaced;
+use crate::shared::inbox::Published;
 
 /// The client of `node` announces its program name.
 fn introduce(world: &mut World, node: u64, introduction: ProgramAnnouncement) {

@@ -8,8 +8,8 @@ use ostler_types::{Generation, LogIndex, NodeId, SessionId, Slot};
 use super::{TICK_MS, World};
 use crate::FrontendId;
 use crate::core::session_reports::SessionReports;
-use crate::inbox::Published;
 use crate::peer::{PeerFrame, Report, VERSION};
+use crate::shared::inbox::Published;
 
 /// The frames that one node has sent to another one, also those that did not arrive.
 pub(super) fn frames(world: &World, from: u64, to: u64) -> impl Iterator<Item = &PeerFrame> {

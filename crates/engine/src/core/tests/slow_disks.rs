@@ -4,7 +4,7 @@ use ostler_types::time::Millis;
 
 use super::clients::session_of;
 use super::*;
-use crate::inbox::Published;
+use crate::shared::inbox::Published;
 
 #[test]
 fn writes_wait_for_a_majority_of_the_disks_and_for_no_other() {
@@ -214,5 +214,5 @@ fn an_expiry_is_proposed_although_resumes_keep_the_disk_busy() {
     }
     let core = world.core(1);
     let entries = core.replicator.entries(core.applied(), core.replicator.last_index()).unwrap();
-    assert!(crate::batch::ends_and_attaches(&entries, 0).any(|(session, _)| session != resumed));
+    assert!(crate::codec::batch::ends_and_attaches(&entries, 0).any(|(session, _)| session != resumed));
 }

@@ -6,7 +6,8 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
-use crate::command::CommandBuffer;
+use crate::codec::command::CommandBuffer;
+use crate::codec::reply::{encode_result, to_restore_result};
 use crate::frontend::Frontend;
 use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
 use crate::frontend::limits::refusals::{ErrorBody, ErrorCodes, LIMIT_REACHED};
@@ -14,8 +15,7 @@ use crate::frontend::read::set_watches::CATCH_UP_ZXID;
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::request_queue::{RequestQueue, Wait};
-use crate::inbox::Published;
-use crate::reply::{encode_result, to_restore_result};
+use crate::shared::inbox::Published;
 use crate::{ConnId, ConnToken};
 
 impl Frontend {

@@ -14,7 +14,7 @@ use ostler_types::Zxid;
 use ostler_wire::keeper::{API_VERSION, FEATURE_FLAGS, MAX_REQUEST_SIZE, ReplyForm};
 use ostler_wire::{OpCode, Request};
 
-use crate::command::ProgramAnnouncement;
+use crate::codec::command::ProgramAnnouncement;
 use crate::frontend::connection::Connecting;
 use crate::frontend::request::decoder::HEAD_BYTES;
 use crate::frontend::request::operation::Operation;

@@ -13,7 +13,7 @@ use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
 
 use crate::ConnId;
-use crate::command::CommandBuffer;
+use crate::codec::command::CommandBuffer;
 use crate::disconnect::Disconnect;
 use crate::frontend::connection::Connection;
 use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;

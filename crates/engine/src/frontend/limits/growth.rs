@@ -10,8 +10,8 @@ use ostler_tree::{MAX_UNDOABLE_REMOVALS, State, enclosing_subtree, footprint};
 use ostler_types::{AuthId, CreateMode, Perms};
 use ostler_wire::{AclEntry, Create};
 
+use crate::codec::operation::to_acl;
 use crate::frontend::request::write_request::{Step, WriteRequest};
-use crate::operation::to_acl;
 
 /// Quotas may be set while memory is short, because they stop an application from growing further.
 const QUOTAS: &str = "/zookeeper/quota/";

@@ -11,7 +11,7 @@ use ostler_types::time::{Millis, MonoTime};
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
-use crate::lease::LeaseState;
+use crate::shared::lease::LeaseState;
 
 /// Interval between checks of all connections while some leases may have expired.
 const CHECK_INTERVAL_MS: Millis = Millis(10);

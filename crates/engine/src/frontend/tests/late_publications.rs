@@ -13,7 +13,7 @@ use super::{
 };
 use crate::frontend::limits::flow_control::{MAX_EVENT_BYTES, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
-use crate::inbox::{Publication, Published};
+use crate::shared::inbox::{Publication, Published};
 
 fn reply(generation: u64, sequence: u64) -> Published {
     applied(WriteId { session: S, generation: Generation(generation), sequence: Sequence(sequence) })

@@ -12,7 +12,7 @@ use super::{
 use crate::ConnId;
 use crate::frontend::limits::flow_control::{ALLOWANCE, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
-use crate::inbox::{Inbox, Publication, Published};
+use crate::shared::inbox::{Inbox, Publication, Published};
 
 pub(super) fn read() -> Request<'static> {
     Request::Exists { path: "/".into(), watch: false }

@@ -13,8 +13,8 @@ use super::{Results, S, START, encoded, send, with_session};
 use crate::ConnId;
 use crate::frontend::limits::flow_control::LARGE_REQUEST;
 use crate::frontend::{ConnectionEnd, Frontend};
-use crate::inbox::{Inbox, Publication};
-use crate::turnstile::Reader;
+use crate::shared::inbox::{Inbox, Publication};
+use crate::shared::turnstile::Reader;
 
 /// Passes bytes to the frontend. Returns whether it has taken the state's lock, under which it drains its inbox.
 fn takes_lock(frontend: &mut Frontend, id: ConnId, bytes: &[u8]) -> bool {

@@ -8,7 +8,7 @@ use ostler_types::{CreateMode, Generation, SessionId};
 use ostler_wire::{Create, Request};
 
 use super::KeeperClient;
-use crate::command::ProgramAnnouncement;
+use crate::codec::command::ProgramAnnouncement;
 use crate::frontend::Frontend;
 use crate::replica::end_of_replaced;
 

@@ -14,6 +14,7 @@ use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, jute};
 
 use crate::ConnId;
+use crate::codec::reply::translate_failure;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::extensions::records::is_record;
@@ -21,7 +22,6 @@ use crate::frontend::limits::flow_control::OUTPUT_HIGH_WATER;
 use crate::frontend::limits::refusals::{ErrorBody, ErrorCodes};
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::{ClientRequest, RequestContext, Stop};
-use crate::reply::translate_failure;
 
 /// Number of znodes that one proof may visit, which takes some tens of milliseconds.
 const MAX_VISITS: usize = 1 << 17;

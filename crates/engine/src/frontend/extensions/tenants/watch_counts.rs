@@ -13,7 +13,7 @@ use super::{Tenancy, is_system_path};
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
-use crate::turnstile::Reader;
+use crate::shared::turnstile::Reader;
 
 /// Number of watches that are counted anew in one step.
 const RECOUNT_STEP: usize = 4_096;

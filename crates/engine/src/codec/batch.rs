@@ -7,7 +7,7 @@ use ostler_replication::{EntryKind, LogEntry};
 use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 
-use crate::command::{
+use crate::codec::command::{
     AuthCache, CommandError, DecodedCommand, Fields, decode, restores_high_counters, session_taken_by,
     split_commands,
 };
@@ -288,7 +288,7 @@ mod tests {
     use ostler_types::{Slot, Zxid};
 
     use super::*;
-    use crate::command::CommandBuffer;
+    use crate::codec::command::CommandBuffer;
 
     /// Encodes one command of each size.
     fn commands(sizes: &[usize]) -> Bytes {

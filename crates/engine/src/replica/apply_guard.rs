@@ -10,9 +10,9 @@ use ostler_wire::{Create, Request};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use smallvec::SmallVec;
 
-use crate::command::{DecodedCommand, LoggedRequest};
-use crate::inbox::Inbox;
-use crate::operation::to_keeper_operation;
+use crate::codec::command::{DecodedCommand, LoggedRequest};
+use crate::codec::operation::to_keeper_operation;
+use crate::shared::inbox::Inbox;
 
 /// Changes are packed when their number, or the length of a path in bytes, exceeds this value.
 const PACK_FROM: usize = 1_024;
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_waiting_frontend_reads_at_the_next_pause_or_before_the_next_slice() {
         let (state, inboxes) = (Arc::new(RwLock::new(State::new())), [Arc::<Inbox>::default()]);
-        let reader = &crate::turnstile::Reader::new(state.clone(), inboxes[0].turnstile.clone());
+        let reader = &crate::shared::turnstile::Reader::new(state.clone(), inboxes[0].turnstile.clone());
         std::thread::scope(|scope| {
             let (mut guard, inbox) = (ApplyGuard::new(&state, &inboxes, None), &inboxes[0]);
             for (is_watching, is_pause) in

@@ -14,7 +14,9 @@
 //! checked again before it expires.
 
 mod alarm;
+mod deadlines;
 mod expiry_rate;
+mod sender_clock;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -27,14 +29,14 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
 use crate::Evidence;
-use crate::command::CommandBuffer;
-use crate::deadlines::Deadlines;
+use crate::codec::command::CommandBuffer;
 use crate::evidence::Findings;
-use crate::sender_clock::SenderClock;
 use crate::stalls::{Stall, StallDetector};
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
+use deadlines::Deadlines;
 use expiry_rate::ExpiryRateLimiter;
+use sender_clock::SenderClock;
 
 /// A gap in the leader's loop longer than this is a stall. While there are sessions, the loop runs twice as often.
 const STALL_MS: Millis = Millis(100);

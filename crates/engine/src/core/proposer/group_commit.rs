@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use crate::batch::BatchBuilder;
+use crate::codec::batch::BatchBuilder;
 
 /// Minimum size in bytes of a batch that is proposed while another round is being written. A smaller batch would occupy
 /// the next fsync and delay all later commands to the one after it. A larger batch is worth that cost, because the disk

@@ -8,7 +8,7 @@ use ostler_types::Zxid;
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 
-use crate::command::CommandBuffer;
+use crate::codec::command::CommandBuffer;
 
 /// Number of containers and TTL znodes scanned in one step.
 const ROUND_SCAN: usize = 1_000;
@@ -131,10 +131,10 @@ impl Cleaner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{Batch, BatchBuilder};
-    use crate::command::{AuthCache, DecodedCommand};
-    use crate::expiry::ExpirySettings;
+    use crate::codec::batch::{Batch, BatchBuilder};
+    use crate::codec::command::{AuthCache, DecodedCommand};
     use crate::leader::Leader;
+    use crate::leader::expiry::ExpirySettings;
     use ostler_tree::{AclEntry, Operation, Outcome, Settings};
     use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Term, WriteId};
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::*;
-use crate::batch::Batch;
+use crate::codec::batch::Batch;
 
 const FSYNC_US: u64 = 2_000;
 const TICK_US: u64 = 10;

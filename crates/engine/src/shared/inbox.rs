@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::ConnToken;
 use crate::disconnect::Disconnect;
-use crate::turnstile::Turnstile;
+use crate::shared::turnstile::Turnstile;
 
 /// One event. The changes of a command precede its reply.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 use slab::Slab;
 
-use crate::command::{Key, key_in_log};
+use crate::codec::command::{Key, key_in_log};
 use crate::{ConnToken, FrontendId};
 
 /// Target size of a chunk in bytes. A single command may exceed it.
@@ -310,7 +310,7 @@ impl Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::CommandBuffer;
+    use crate::codec::command::CommandBuffer;
     use ostler_fairness::Class;
     use ostler_tree::Command;
     use ostler_types::{ErrorCode, Sequence};

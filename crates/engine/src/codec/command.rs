@@ -19,7 +19,7 @@ use ostler_wire::keeper::{KeeperOp, Writes};
 use ostler_wire::{Create, DecodeError, Limits, OpCode, Request};
 
 use crate::Evidence;
-use crate::operation::{to_keeper_operation, to_operation};
+use crate::codec::operation::{to_keeper_operation, to_operation};
 pub(crate) use key::Key;
 
 /// An upper bound for the bytes of a write besides its identities and its body.
@@ -795,7 +795,7 @@ impl<'a> Fields<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{Batch, BatchBuilder};
+    use crate::codec::batch::{Batch, BatchBuilder};
 
     fn round_trip(command: Command<'_>) {
         let mut buffer = CommandBuffer::default();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::token_bucket::TokenBucket;
 use ostler_types::{NodeId, SessionId};
 use parking_lot::Mutex;
 
@@ -95,9 +96,9 @@ struct Meter {
     /// Operations written since `period_start`.
     written: u64,
     period_start: MonoTime,
-    /// The time, in nanoseconds, by which the rate will have covered all granted writes (generic cell rate algorithm).
-    covered_at_ns: u64,
-    /// The limit for which that time was computed.
+    /// A token is a nanosecond, so that the cost of a write can follow this server's part of the rate.
+    bucket: TokenBucket,
+    /// The limit under which tokens were last taken.
     rate: u64,
     limited_until: MonoTime,
     /// Whether the last report showed any use.
@@ -195,7 +196,7 @@ impl Meters {
             }));
             meter.remote.retain(|_, (_, at)| now.since(*at) < REPORT_TTL_MS);
             // A debt outlives the connections, so that reconnecting does not evade the rate.
-            let has_debt = meter.covered_at_ns / NS_PER_MS > now.get();
+            let has_debt = meter.bucket.refilled_to(NS_PER_MS - 1, NS_PER_MS) > now;
             let is_used = meter.local != TenantUse::default() || meter.written > 0 || has_debt;
             if std::mem::replace(&mut meter.was_used, is_used) || is_used {
                 reports.push(UsageReport {
@@ -289,17 +290,18 @@ impl Membership {
         if let Some(rate) = rate {
             // A raised limit takes effect at once.
             if std::mem::replace(&mut meter.rate, rate) < rate {
-                meter.covered_at_ns = 0;
+                meter.bucket = TokenBucket::full_at(now);
             }
-            let start_ns = meter.covered_at_ns.max(now.get().saturating_mul(NS_PER_MS));
-            at = at.max(MonoTime(start_ns.saturating_sub(BURST_NS).div_ceil(NS_PER_MS)));
+            meter.bucket.refill(NS_PER_MS, Millis(1), now);
+            at = at.max(meter.bucket.refilled_to(BURST_NS, NS_PER_MS));
             if at > now {
                 meter.limited_until = at + RATE_PERIOD_MS / 2;
             }
             if at > latest {
                 return None;
             }
-            meter.covered_at_ns = start_ns.saturating_add(operations.saturating_mul(meter.interval_ns(now)));
+            let cost = operations.saturating_mul(meter.interval_ns(now));
+            meter.bucket.take(cost);
         }
         meter.written += operations;
         Some(at)

@@ -26,6 +26,7 @@ mod stat;
 pub mod text;
 pub mod threshold;
 pub mod time;
+pub mod token_bucket;
 mod watch;
 
 pub use acl::{Acl, AuthId, Perms, open_acl, split_acl_entries};

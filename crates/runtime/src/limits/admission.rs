@@ -13,6 +13,7 @@ use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::{Space, WriteFailureKind};
 use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::token_bucket::TokenBucket;
 
 use crate::faults::Faults;
 use crate::limits::memory::Memory;
@@ -97,12 +98,6 @@ impl Drop for ConnectionPermit {
     }
 }
 
-#[derive(Debug)]
-struct TokenBucket {
-    tokens: u64,
-    filled_at: MonoTime,
-}
-
 /// The limit that caused a connection to be rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -135,10 +130,7 @@ impl Refusal {
 impl ResourceLimits {
     /// `descriptors` is the number of file descriptors available for connections, if limited.
     pub fn new(config: &ListenConfig, descriptors: Option<usize>, now: MonoTime) -> ResourceLimits {
-        let throttle = config.throttle.map(|throttle| {
-            let bucket = TokenBucket { tokens: throttle.capacity(), filled_at: now };
-            (throttle, Mutex::new(bucket))
-        });
+        let throttle = config.throttle.map(|throttle| (throttle, Mutex::new(TokenBucket::full_at(now))));
         ResourceLimits {
             max_per_address: config.max_connections_per_address.map(|n| n.get() as usize),
             max_total: config.max_connections.map(|n| n.get() as usize),
@@ -354,26 +346,19 @@ impl Admission for ResourceLimits {
         }
         let Some((throttle, bucket)) = &self.throttle else { return true };
         let mut bucket = bucket.lock().expect("the lock is not poisoned");
-        let interval = throttle.fill_interval.as_millis() as u64;
-        let elapsed = now.since(bucket.filled_at).get();
-        if elapsed > interval {
-            let earned = elapsed.saturating_mul(throttle.filled_each_time());
-            bucket.tokens = bucket.tokens.saturating_add(earned / interval).min(throttle.capacity());
-            // Carry over time that does not yet amount to a whole token.
-            bucket.filled_at = now - Millis(earned % interval / throttle.filled_each_time());
+        let interval = Millis::from_duration(throttle.fill_interval);
+        if now.since(bucket.filled_at()) > interval {
+            bucket.refill(throttle.filled_each_time(), interval, now);
         }
         let cost = if renew { throttle.renew_session_cost } else { throttle.new_session_cost };
-        match bucket.tokens.checked_sub(cost.get().into()) {
-            Some(left) => {
-                bucket.tokens = left;
-                true
-            }
-            None => {
-                self.throttled.fetch_add(1, Ordering::Relaxed);
-                self.faults.count(BurstKind::Throttled, throttle.capacity(), None);
-                false
-            }
+        let is_allowed = throttle.capacity() - bucket.missing() >= u64::from(cost.get());
+        if is_allowed {
+            bucket.take(cost.get().into());
+        } else {
+            self.throttled.fetch_add(1, Ordering::Relaxed);
+            self.faults.count(BurstKind::Throttled, throttle.capacity(), None);
         }
+        is_allowed
     }
 }
 

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::token_bucket::TokenBucket;
 
 /// Bucket capacity, in milliseconds of refill. A burst is needed because the leader's loop does not run every
 /// millisecond.
@@ -14,15 +15,12 @@ const TOKENS_PER_EXPIRY: u64 = 1_000;
 #[derive(Debug)]
 pub(super) struct ExpiryRateLimiter {
     per_second: Option<NonZeroU32>,
-    tokens: u64,
-    filled: MonoTime,
+    bucket: TokenBucket,
 }
 
 impl ExpiryRateLimiter {
     pub(super) fn new(per_second: Option<NonZeroU32>, now: MonoTime) -> Self {
-        let mut rate_limit = ExpiryRateLimiter { per_second, tokens: 0, filled: now };
-        rate_limit.tokens = rate_limit.capacity();
-        rate_limit
+        ExpiryRateLimiter { per_second, bucket: TokenBucket::full_at(now) }
     }
 
     fn capacity(&self) -> u64 {
@@ -32,22 +30,21 @@ impl ExpiryRateLimiter {
     /// Refills the bucket and returns the number of sessions that may expire now.
     pub(super) fn available(&mut self, now: MonoTime) -> usize {
         let Some(rate) = self.per_second else { return usize::MAX };
-        let passed = now.since(self.filled);
-        self.filled = self.filled.max(now);
-        let gained = u64::from(rate.get()).saturating_mul(passed.get());
-        self.tokens = self.tokens.saturating_add(gained).min(self.capacity());
-        usize::try_from(self.tokens / TOKENS_PER_EXPIRY).unwrap_or(usize::MAX)
+        self.bucket.refill(rate.get().into(), Millis(1), now);
+        usize::try_from((self.capacity() - self.bucket.missing()) / TOKENS_PER_EXPIRY).unwrap_or(usize::MAX)
     }
 
     /// Consumes the tokens for one expiry that [`available`](Self::available) allowed.
     pub(super) fn take(&mut self) {
-        self.tokens = self.tokens.saturating_sub(TOKENS_PER_EXPIRY);
+        self.bucket.take(TOKENS_PER_EXPIRY.min(self.capacity() - self.bucket.missing()));
     }
 
     /// Returns the time at which the next session may expire.
     pub(super) fn next(&self) -> MonoTime {
         let Some(rate) = self.per_second else { return MonoTime::ZERO };
-        self.filled + Millis(TOKENS_PER_EXPIRY.saturating_sub(self.tokens).div_ceil(rate.get().into()))
+        self.bucket
+            .refilled_to(self.capacity() - TOKENS_PER_EXPIRY, rate.get().into())
+            .max(self.bucket.filled_at())
     }
 }
 

@@ -34,6 +34,8 @@ pub mod exchange;
 pub mod frames;
 mod handshake;
 mod operations;
+#[doc(hidden)]
+pub mod ping_timer;
 pub mod raw;
 mod stream;
 pub mod subtree;

@@ -14,6 +14,7 @@ use crate::error::{Error, LossCause};
 use crate::exchange::{Exchange, Incoming};
 use crate::frames::FrameBuffer;
 use crate::handshake::Established;
+use crate::ping_timer::PingTimer;
 use crate::stream::{Stream, ready};
 
 /// A request from a handle to its connection.
@@ -53,9 +54,7 @@ pub(crate) fn spawn(established: Established, options: &ConnectOptions, channels
         events: channels.events,
         last_zxid_seen: channels.last_zxid_seen,
         arrivals: 0,
-        last_sent: now,
-        last_received: now,
-        unanswered_ping: None,
+        pings: PingTimer::new(now),
         session_timeout: options.keep_alive.then_some(session.timeout),
         max_outstanding: options.max_outstanding,
     };
@@ -94,10 +93,7 @@ struct Connection {
     events: mpsc::UnboundedSender<Event>,
     last_zxid_seen: watch::Sender<Zxid>,
     arrivals: u64,
-    last_sent: Instant,
-    last_received: Instant,
-    /// When a heartbeat was sent, if nothing has been received since.
-    unanswered_ping: Option<Instant>,
+    pings: PingTimer<Instant>,
     /// `None` turns off heartbeats and the detection of silence.
     session_timeout: Option<Duration>,
     max_outstanding: usize,
@@ -134,35 +130,23 @@ impl Connection {
     /// When the next timer is due.
     fn next_deadline(&self) -> Option<Instant> {
         let timeout = self.session_timeout?;
-        let ping_at = self.ping_at(timeout);
-        Some(ping_at.map_or(self.silent_at(timeout), |at| at.min(self.silent_at(timeout))))
-    }
-
-    /// When to send the next heartbeat; `None` while one is unanswered.
-    fn ping_at(&self, timeout: Duration) -> Option<Instant> {
-        self.unanswered_ping.is_none().then_some(self.last_sent.min(self.last_received) + timeout / 3)
-    }
-
-    /// Returns the read deadline. A heartbeat gets time for its reply even if this process was stalled.
-    fn silent_at(&self, timeout: Duration) -> Instant {
-        let silent_at = self.last_received + timeout * 2 / 3;
-        self.unanswered_ping.map_or(silent_at, |sent| silent_at.max(sent + timeout / 3))
+        let ping_at = self.pings.ping_at(timeout);
+        Some(ping_at.map_or(self.pings.silent_at(timeout), |at| at.min(self.pings.silent_at(timeout))))
     }
 
     fn on_deadline(&mut self) -> Result<(), LossCause> {
         let (Some(timeout), now) = (self.session_timeout, Instant::now()) else { return Ok(()) };
-        if self.ping_at(timeout).is_some_and(|at| now >= at) {
+        if self.pings.take_due(timeout, now) {
             let mut frame = Vec::new();
             Request::Ping.encode(Xid::PING, &mut frame);
             self.enqueue(OpCode::Ping, &mut frame, None);
-            self.unanswered_ping = Some(now);
             return self.write();
         }
-        if now >= self.silent_at(timeout) {
+        if now >= self.pings.silent_at(timeout) {
             // After a stall, received bytes may be waiting in the socket.
             self.read()?;
-            if now >= self.silent_at(timeout) {
-                return Err(LossCause::Silence(now - self.last_received));
+            if now >= self.pings.silent_at(timeout) {
+                return Err(LossCause::Silence(now - self.pings.last_received()));
             }
         }
         Ok(())
@@ -202,7 +186,7 @@ impl Connection {
                 Ok(count) => {
                     self.written += count;
                     self.written_total += count as u64;
-                    self.last_sent = Instant::now();
+                    self.pings.sent(Instant::now());
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) => return Err(LossCause::Io(Arc::new(error))),
@@ -220,8 +204,7 @@ impl Connection {
         match self.stream.try_read(&mut self.input.bytes) {
             Ok(0) => return Err(LossCause::ClosedByServer),
             Ok(_) => {
-                self.last_received = Instant::now();
-                self.unanswered_ping = None;
+                self.pings.received(Instant::now());
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {

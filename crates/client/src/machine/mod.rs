@@ -625,8 +625,7 @@ impl<T: Caller> Machine<T> {
         if let Phase::Serving(serving) = &mut self.phase
             && !self.input.is_empty()
         {
-            // A partial reply also shows that the server is alive.
-            serving.last_received = self.now;
+            serving.pings.receiving(self.now);
         }
         self.pump();
         self.tick(now);

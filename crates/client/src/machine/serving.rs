@@ -25,6 +25,7 @@ use crate::state::{EndCause, State};
 use ostler_connection::LossCause;
 use ostler_connection::exchange::{Exchange, Incoming, ProtocolError};
 use ostler_connection::frames::XID_AT;
+use ostler_connection::ping_timer::PingTimer;
 
 /// No further requests are taken from the queue while this many bytes are unwritten.
 pub(super) const MAX_UNWRITTEN: usize = 1 << 20;
@@ -92,10 +93,7 @@ pub(super) struct Serving<T> {
     pub(super) outcome_record: OutcomeRecord,
     pub(super) features: Features,
     pub(super) progress: Progress,
-    last_sent: Duration,
-    pub(super) last_received: Duration,
-    /// When a heartbeat was sent, if nothing has been received since.
-    unanswered_ping: Option<Duration>,
+    pub(super) pings: PingTimer<Duration>,
     /// `Some` while the server does not take writes.
     probe: Option<Probe>,
     /// Ephemerals that a throttled server did not create, and when to try each again.
@@ -109,24 +107,17 @@ pub(super) struct Serving<T> {
 impl<T> Serving<T> {
     /// When the next timer is due.
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Duration> {
-        let timers =
-            [self.silent_at(timeout), self.ping_at(timeout), self.probe.as_ref().and_then(|probe| probe.at)];
+        let timers = [
+            self.silent_at(timeout),
+            self.pings.ping_at(timeout),
+            self.probe.as_ref().and_then(|probe| probe.at),
+        ];
         timers.into_iter().flatten().chain(self.throttled.iter().map(|(at, _)| *at)).min()
     }
 
-    /// When to send the next heartbeat; `None` while one is unanswered.
-    fn ping_at(&self, timeout: Duration) -> Option<Duration> {
-        self.unanswered_ping.is_none().then_some(self.last_sent.min(self.last_received) + timeout / 3)
-    }
-
-    /// Deadline after which the connection is considered dead. A heartbeat always gets time for its reply, even if this
-    /// process was stalled. An idle server sends nothing, so a heartbeat must be sent first.
+    /// Deadline after which the connection is considered dead. An idle server sends nothing, so a ping must be sent first.
     fn silent_at(&self, timeout: Duration) -> Option<Duration> {
-        let silent_at = self.last_received + timeout * 2 / 3;
-        match self.unanswered_ping {
-            Some(sent) => Some(silent_at.max(sent + timeout / 3)),
-            None => (self.exchange.waiting() > 0).then_some(silent_at),
-        }
+        (self.pings.awaits_answer() || self.exchange.waiting() > 0).then(|| self.pings.silent_at(timeout))
     }
 }
 
@@ -149,9 +140,7 @@ impl<T: Caller> Machine<T> {
             outcome_record: OutcomeRecord::None,
             features: Features::Unknown,
             progress: Progress::default(),
-            last_sent: self.now,
-            last_received: self.now,
-            unanswered_ping: None,
+            pings: PingTimer::new(self.now),
             probe,
             throttled: Vec::new(),
             is_healthy: false,
@@ -203,7 +192,7 @@ impl<T: Caller> Machine<T> {
         let seen = serving.exchange.last_zxid_seen();
         let in_flight =
             InFlight { purpose, sent_at: self.now, seen, starts_at, is_poison: false, then: Vec::new() };
-        serving.last_sent = self.now;
+        serving.pings.sent(self.now);
         let xid = serving.exchange.send(op, in_flight);
         self.output[at..][XID_AT].copy_from_slice(&xid.0.to_be_bytes());
     }
@@ -306,11 +295,10 @@ impl<T: Caller> Machine<T> {
         let Some(timeout) = self.session.as_ref().map(|session| session.timeout) else { return };
         let Phase::Serving(serving) = &mut self.phase else { return };
         if serving.silent_at(timeout).is_some_and(|at| self.now >= at) {
-            let silence = self.now.saturating_sub(serving.last_received);
+            let silence = self.now.saturating_sub(serving.pings.last_received());
             return self.lose(LossCause::Silence(silence));
         }
-        if serving.ping_at(timeout).is_some_and(|at| self.now >= at) {
-            serving.unanswered_ping = Some(self.now);
+        if serving.pings.take_due(timeout, self.now) {
             let mut frame = Vec::new();
             Frame::Ping.encode(Xid::PING, &mut frame);
             self.send(OpCode::Ping, &frame, Purpose::Ping);
@@ -387,7 +375,7 @@ impl<T: Caller> Machine<T> {
         {
             return self.handle_notice(header, body);
         }
-        (serving.last_received, serving.unanswered_ping) = (self.now, None);
+        serving.pings.received(self.now);
         match serving.exchange.receive(payload) {
             Err(error) => {
                 if let Some(oldest) = serving.exchange.oldest() {

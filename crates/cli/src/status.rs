@@ -9,7 +9,7 @@ mod load;
 mod members;
 mod paths;
 mod split;
-mod stats;
+pub mod stats;
 mod table;
 mod top;
 mod upgrade;

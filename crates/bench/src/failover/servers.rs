@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ostler_cli::access::{Access, addresses};
+use ostler_cli::status::stats::{self, ServerStats};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 
@@ -165,10 +166,10 @@ async fn mode(access: &Access, address: &str) -> Mode {
     let ask = access.ask(address, b"srvr", MAX_ANSWER_BYTES);
     let Ok(Ok(answer)) = tokio::time::timeout(QUERY_TIMEOUT, ask).await else { return Mode::DoesNotServe };
     let answer = String::from_utf8_lossy(&answer);
-    match answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::trim) {
-        Some("leader" | "standalone") => Mode::Leads,
-        Some("follower" | "observer") => Mode::Follows,
-        _ => Mode::DoesNotServe,
+    match ServerStats::read(&answer).map(|stats| stats.mode) {
+        Some(stats::Mode::Leader | stats::Mode::Standalone) => Mode::Leads,
+        Some(stats::Mode::Follower | stats::Mode::Observer) => Mode::Follows,
+        Some(stats::Mode::ReadOnly) | None => Mode::DoesNotServe,
     }
 }
 

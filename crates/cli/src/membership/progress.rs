@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::args::Change;
 use crate::access::Access;
 use crate::four_letter::{self, FourLetterError};
+use crate::status::stats::ServerStats;
 
 /// Interval between progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -67,10 +68,9 @@ async fn state(access: &Access, address: &str) -> String {
 }
 
 fn describe(answer: &str) -> String {
-    let value = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-    match (value("Mode:"), value("Zxid:"), value("Node count:")) {
-        (Some(mode), Some(zxid), Some(nodes)) => format!("{mode}, zxid {zxid}, {nodes} znodes"),
-        _ => "running, not serving yet".to_owned(),
+    match ServerStats::read(answer) {
+        Some(ServerStats { mode, zxid, znodes, .. }) => format!("{mode}, zxid {zxid}, {znodes} znodes"),
+        None => "running, not serving yet".to_owned(),
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 /// Role of a server in its ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Mode {
+pub enum Mode {
     Leader,
     Follower,
     Observer,
@@ -33,13 +33,13 @@ impl fmt::Display for Mode {
 
 /// Statistics from the `srvr` response of a serving server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct ServerStats {
-    pub(super) mode: Mode,
-    pub(super) version: String,
+pub struct ServerStats {
+    pub mode: Mode,
+    pub version: String,
     /// Ostler's release version. `None` for other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) release: Option<String>,
-    pub(super) zxid: Zxid,
+    pub zxid: Zxid,
     pub(super) connections: u64,
     /// Number of queued requests.
     pub(super) outstanding: u64,
@@ -48,7 +48,7 @@ pub(super) struct ServerStats {
     pub(super) sent: u64,
     pub(super) latency_avg_ms: f64,
     pub(super) latency_max_ms: f64,
-    pub(super) znodes: u64,
+    pub znodes: u64,
     /// The failure that the server reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) trouble: Option<String>,
@@ -64,7 +64,7 @@ pub(super) struct ServerStats {
 
 /// The last transaction that a server has applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Zxid(pub(super) u64);
+pub struct Zxid(pub u64);
 
 impl fmt::Display for Zxid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -97,7 +97,7 @@ impl ServerStats {
     }
 
     /// Parses a `srvr` response. Returns `None` unless the server is serving.
-    pub(super) fn read(answer: &str) -> Option<ServerStats> {
+    pub fn read(answer: &str) -> Option<ServerStats> {
         let line = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         // A missing or malformed number is 0: some versions omit fields.
         let number = |name| line(name).and_then(|value| value.parse().ok()).unwrap_or(0);
@@ -153,7 +153,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// ` /127.0.0.1:53210[1](queued=0,recved=5,sent=5,sid=0x1,lop=PING,...)`
-    pub(super) fn read(line: &str) -> Option<Connection> {
+    pub fn read(line: &str) -> Option<Connection> {
         let (address, rest) = line.trim().strip_prefix('/')?.rsplit_once('[')?;
         let (_, fields) = rest.split_once('(')?;
         let fields = fields.trim_end_matches(')');

@@ -4,6 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use ostler_cli::status::stats::{self, Mode};
 use ostler_config::{ListenAddress, Release, ServerConfig, is_everywhere};
 use ostler_tree::State;
 use ostler_types::Zxid;
@@ -77,13 +78,14 @@ impl ServerStats {
     }
 
     fn parse(text: &str) -> Option<ServerStats> {
-        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
-        let mode = field("Mode: ").filter(|&mode| mode != "read-only")?;
+        // A missing field is empty or zero.
+        let stats = stats::ServerStats::read(text)
+            .filter(|it| it.mode != Mode::ReadOnly && it.znodes > 0 && !it.version.is_empty())?;
         Some(ServerStats {
-            version: field("Zookeeper version: ")?.split(['-', ',']).next()?.to_owned(),
-            zxid: Zxid(i64::from_str_radix(field("Zxid: 0x")?, 16).ok()?),
-            node_count: field("Node count: ")?.parse().ok()?,
-            is_leader: mode == "leader",
+            version: stats.version,
+            zxid: Zxid(stats.zxid.0.try_into().ok()?),
+            node_count: stats.znodes.try_into().ok()?,
+            is_leader: stats.mode == Mode::Leader,
         })
     }
 }

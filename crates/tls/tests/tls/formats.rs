@@ -76,7 +76,7 @@ fn subjects_are_spelt_as_in_java() {
 
 /// Hundreds of authorities, some with twenty-year-old quirks.
 #[test]
-#[ignore = "reads files of this machine"]
+#[ignore = "needs Debian's certificate stores: .ci/run test"]
 fn public_authorities_are_read() {
     for (path, password) in
         [("/etc/ssl/certs/ca-certificates.crt", ""), ("/etc/ssl/certs/java/cacerts", "changeit")]

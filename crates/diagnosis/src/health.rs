@@ -18,7 +18,7 @@ const FAR_BEHIND: u64 = 10_000;
 /// Default reason for [`Service::No`] when the server reports none.
 pub const NOT_READY: &str = "no quorum, or not ready yet";
 /// Prefix of the reason from [`no_quorum`].
-const NO_QUORUM: &str = "it has no quorum";
+const NO_QUORUM: &str = "it has no quorum and cannot reach";
 /// Prefix of [`Notes::trouble`] when the server refuses all writes.
 pub const WRITES_REFUSED: &str = "writes are refused";
 /// Prefix of [`Notes::trouble`] when the server refuses only writes that add data.
@@ -130,7 +130,7 @@ pub fn no_quorum(unreachable: &[i64]) -> String {
         1 => ("server", "it if it is"),
         _ => ("servers", "them if they are"),
     };
-    format!("{NO_QUORUM} and cannot reach {servers} {names}; start {them} stopped, or check the network")
+    format!("{NO_QUORUM} {servers} {names}; start {them} stopped, or check the network")
 }
 
 /// Returns the leader's note for when many clients have stopped sending heartbeats.
@@ -465,6 +465,13 @@ mod tests {
                  are stopped, or check the network."
             ]
         );
+    }
+
+    #[test]
+    fn a_lost_quorum_does_not_hide_another_cause() {
+        let reason = Some("it has no quorum, and server 2 belongs to another cluster; empty it".to_owned());
+        let lost = health([Service::No { reason }, Service::Silent, Service::Silent]);
+        assert!(lost.lines()[0].contains("another cluster"), "{lost:?}");
     }
 
     #[test]

@@ -974,6 +974,8 @@ impl Core {
             self.step_raft(offer)?;
             // The leader may have been deposed meanwhile, or the log may have passed the snapshot.
             if self.replicator.has_accepted_snapshot(index) {
+                // Raft has the snapshot's voters from now on, which an older membership entry would change.
+                self.committed.discard();
                 self.snapshots.accept(index, state);
                 return Ok(());
             }
@@ -990,7 +992,6 @@ impl Core {
     fn begin_install(&mut self, index: LogIndex, round: u64) {
         self.snapshots.persist_in(round, index);
         self.replica.begin_install();
-        self.committed.discard();
         self.reports.restart();
         self.nodes_changed();
         self.compare_software();

@@ -1,5 +1,7 @@
 //! Writing, offering and fetching snapshots.
 
+use ostler_replication::{MembershipEntry, Step};
+
 use super::session_reports::{ask_barrier, frames, last_report};
 use super::*;
 use crate::peer::ANY_ID_VERSION;
@@ -89,6 +91,24 @@ fn a_repeated_offer_disturbs_nothing_and_one_of_another_snapshot_overtakes() {
         [fetching(500), fetching(600), (2, CoreNotice::Installed { index: LogIndex(600) })]
     );
     assert!(!frames(&world, 2, 1).any(|frame| matches!(frame, PeerFrame::SnapshotFailed { .. })));
+}
+
+#[test]
+fn an_unapplied_membership_entry_does_not_change_the_voters_of_a_later_snapshot() {
+    let mut world = World::led_by_first(2);
+    let term = world.core(1).replicator.term();
+    world.behind.insert(2);
+    let demotion = MembershipEntry { step: Step::AddLearner, node: NodeId(2), context: Bytes::new() };
+    world.core(1).replicator.propose_membership(&demotion).unwrap();
+    world.pass(Millis(200));
+    assert!(world.core(2).has_backlog());
+    world.dead.insert(1);
+    offer(&mut world, 500);
+    world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
+    world.behind.clear();
+    world.settle();
+    let status = world.core(2).status();
+    assert_eq!((status.applied, status.membership.voters), (LogIndex(500), vec![NodeId(1), NodeId(2)]));
 }
 
 #[test]

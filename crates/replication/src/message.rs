@@ -156,13 +156,16 @@ impl PeerMessage {
         m.request_snapshot = bytes.get_u64();
         m.context = take(&mut bytes)?;
         let count = bytes.try_get_u32().map_err(|_| MessageError("truncated"))?;
-        for _ in 0..count {
+        for position in 1..=u64::from(count) {
             if bytes.len() < 17 {
                 return Err(MessageError("truncated entry"));
             }
             let (term, index) = (Term(bytes.get_u64()), LogIndex(bytes.get_u64()));
             let kind =
                 EntryKind::from_code(bytes.get_u8()).map_err(|_| MessageError("unknown kind of entry"))?;
+            if m.get_msg_type() == MessageType::MsgAppend && index.0.checked_sub(m.index) != Some(position) {
+                return Err(MessageError("entries are not consecutive"));
+            }
             let data = take(&mut bytes)?;
             let entry = to_raft(LogEntry { term, index, kind, data });
             m.entries.push(entry.map_err(|_| MessageError("invalid membership entry"))?);
@@ -306,6 +309,13 @@ mod tests {
         }
         let offer = with_snapshot().snapshot().unwrap();
         assert_eq!((offer.learners, offer.ticket), (vec![NodeId(9)], Bytes::from_static(b"ticket")));
+    }
+
+    #[test]
+    fn an_append_with_a_gap_is_rejected() {
+        let mut message = append();
+        message.0.entries[1].index += 1;
+        assert!(PeerMessage::decode(encoded(&message)).is_err());
     }
 
     #[test]

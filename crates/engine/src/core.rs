@@ -2,7 +2,7 @@
 //! uses the same code path as a larger ensemble.
 //!
 //! [`Core`] routes each event to Raft, to the local [`Replica`] and to its parts, the modules below. A part has private state and
-//! never names the core: it gets what it needs as arguments, and can change only what it borrows mutably.
+//! never names the core: it gets what it needs as arguments.
 //!
 //! | job | parts |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `slow_commits`, `findings` |
 //! | members | `reconfiguration`, `edited_lines`, `expansion`, `feature_level` |
-//! | monitoring | `service`, `disk_lags`, `log_syncs` |
+//! | monitoring, and the input of `placement` | `service`, `disk_lags`, `log_syncs` |
 
 mod agreement;
 mod announcements;
@@ -677,18 +677,18 @@ impl Core {
 
     /// Starts a transfer of leadership to `server`, or to the best other voter. Priorities do not reverse it.
     pub fn move_leader(&mut self, server: Option<ServerId>, now: MonoTime) -> Result<Move, MoveRefusal> {
-        let members = self.service_view(now);
-        let succession = self.service.succession(&members, view!(self)).ok_or(MoveRefusal::NotLeader)?;
+        let health = self.service_view(now);
+        let succession = self.service.succession(&health, view!(self)).ok_or(MoveRefusal::NotLeader)?;
         self.placement.move_leader(server, &succession, &self.settings.placement, &mut self.replicator)
     }
 
     /// Makes this server give up its clients and leadership, or reverses that. Returns `false`, without effect, if no other
     /// server could take the clients.
     pub fn set_drained(&mut self, is_drained: bool, now: MonoTime) -> bool {
-        let (members, settings) = (self.publish_service(now), &mut self.settings.placement);
+        let (health, settings) = (self.publish_service(now), &mut self.settings.placement);
         if is_drained
             && !settings.is_drained
-            && !self.service.has_healthy_alternative(&members, settings.slow_request)
+            && !self.service.has_healthy_alternative(&health, settings.slow_request)
         {
             return false;
         }
@@ -727,11 +727,11 @@ impl Core {
         }
     }
 
-    fn place_leader(&mut self, members: &ServiceView) {
-        self.placement.expire_transfer(members.at);
+    fn place_leader(&mut self, health: &ServiceView) {
+        self.placement.expire_transfer(health.at);
         if let Some(is_reconfiguring) = self.role.reconfiguration_mut().map(|it| it.is_in_progress())
             && self.peers.voters().len() > 1
-            && let Some(succession) = self.service.succession(members, view!(self))
+            && let Some(succession) = self.service.succession(health, view!(self))
         {
             self.placement.place_leader(
                 &succession,
@@ -1229,7 +1229,7 @@ impl Core {
         match action {
             Action::Propose(command) => self.own_command(&command),
             // A transfer of leadership is in progress.
-            _ if !self.replicator.may_propose() => {}
+            Action::Change(_) | Action::TransferTo(_) if !self.replicator.may_propose() => {}
             Action::Change(entry) => {
                 let last = self.replicator.last().0;
                 if let Some(reconfiguration) = self.role.reconfiguration_mut()
@@ -1240,8 +1240,8 @@ impl Core {
             }
             Action::TransferTo(node) => self.replicator.transfer_leadership(node),
             Action::TransferToListed(lines) => {
-                let members = self.service_view(now);
-                if let Some(succession) = self.service.succession(&members, view!(self)) {
+                let health = self.service_view(now);
+                if let Some(succession) = self.service.succession(&health, view!(self)) {
                     self.placement.transfer_to_listed(&lines, &succession, &mut self.replicator, now);
                 }
             }
@@ -1427,8 +1427,8 @@ impl Core {
         let is_new_interval = self.service.tick(view!(self), now);
         if is_new_interval {
             self.service.close_interval(self.reports.heard_through(now), view!(self), now);
-            let members = self.publish_service(now);
-            self.place_leader(&members);
+            let health = self.publish_service(now);
+            self.place_leader(&health);
         } else if self.service.poll_change(view!(self), now) {
             self.publish_service(now);
         }
@@ -1442,16 +1442,16 @@ impl Core {
     }
 
     fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
-        let members = Arc::new(self.service.observe_members(&self.placement, view!(self), now));
+        let health = Arc::new(self.service.observe_members(&self.placement, view!(self), now));
         let CoreSettings { placement: settings, ensemble, .. } = &self.settings;
         // A drained server serves again while no other does. After a start, it first waits for their reports.
-        let has_alternative = members.alternatives().next().is_some();
+        let has_alternative = health.alternatives().next().is_some();
         self.lease
             .set_drained(settings.is_drained && self.placement.may_rely_on_others(has_alternative, now));
-        let fault = members.degradation(settings.slow_request, ensemble.degradation().is_some());
+        let fault = health.degradation(settings.slow_request, ensemble.degradation().is_some());
         ensemble.set_degradation(self.lease.is_drained().then_some(Degradation::General).or(fault));
-        ensemble.set_service(members.clone());
-        members
+        ensemble.set_service(health.clone());
+        health
     }
 
     fn send_service_report(&mut self, now: MonoTime) {

@@ -195,7 +195,7 @@ impl Meters {
                 ttl,
             }));
             meter.remote.retain(|_, (_, at)| now.since(*at) < REPORT_TTL_MS);
-            // A debt outlives the connections, so that reconnecting does not evade the rate.
+            // A debt of a millisecond or more outlives the connections, so that reconnecting does not evade the rate.
             let has_debt = meter.bucket.refilled_to(NS_PER_MS - 1, NS_PER_MS) > now;
             let is_used = meter.local != TenantUse::default() || meter.written > 0 || has_debt;
             if std::mem::replace(&mut meter.was_used, is_used) || is_used {

@@ -1,6 +1,6 @@
 //! Chooses the feature level that a leader logs.
 //!
-//! Invariant: the level never decreases, because its features may be in use, and rises only to one that every member supports.
+//! Invariant: the level never decreases, because its features may be in use, and is raised here only to one that every member supports.
 
 use ostler_tree::{Settings, State};
 

@@ -8,7 +8,7 @@ impl Core {
     /// Returns the names and sizes of all non-empty queues, apart from the state, the log and per-server data. The
     /// result becomes empty shortly after clients go idle.
     ///
-    /// The destructuring is exhaustive, so that a new queue cannot be overlooked.
+    /// The destructuring is exhaustive, so that a new part cannot be overlooked.
     pub fn leak_check(&self) -> Vec<(&'static str, usize)> {
         let Core {
             settings: _,

@@ -202,7 +202,7 @@ impl Peers {
     }
 
     /// Whether a member is connected with the disk that holds its vote. An empty disk with the same server id cannot vote. A server
-    /// without a vote only has to be running.
+    /// without a node only has to be running.
     pub(super) fn is_reachable(&self, server: ServerId, members: &Membership, now: MonoTime) -> bool {
         match members.slot_of(server).and_then(|slot| members.members.get(&slot)?.node) {
             Some(node) => self.is_own_or_up(node),

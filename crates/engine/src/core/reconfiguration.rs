@@ -3,7 +3,7 @@
 //! Invariants:
 //! * A step is proposed only after the previous one is applied or has timed out.
 //! * No step leaves the connected voters without a majority.
-//! * As in ZooKeeper, a change is refused before it begins if half of its voters are not connected.
+//! * As in ZooKeeper, a change is refused before it begins if half of its voters are not connected. An expansion waits instead.
 
 mod prospective;
 
@@ -93,6 +93,10 @@ impl Inputs<'_> {
 impl Reconfiguration {
     pub(super) fn new(leading_since: MonoTime) -> Reconfiguration {
         Reconfiguration { leading_since, ..Reconfiguration::default() }
+    }
+
+    pub(super) fn leading_since(&self) -> MonoTime {
+        self.leading_since
     }
 
     pub(super) fn is_in_progress(&self) -> bool {

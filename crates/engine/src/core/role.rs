@@ -36,7 +36,6 @@ enum Stage {
 struct Leading {
     tasks: Leader,
     reconfiguration: Reconfiguration,
-    since: MonoTime,
     /// Whether the tasks must run in this iteration.
     are_tasks_due: bool,
 }
@@ -67,8 +66,7 @@ impl Role {
             "a server begins to lead once after each election that it wins"
         );
         let reconfiguration = Reconfiguration::new(now);
-        self.stage =
-            Stage::Leading(Box::new(Leading { tasks, reconfiguration, since: now, are_tasks_due: true }));
+        self.stage = Stage::Leading(Box::new(Leading { tasks, reconfiguration, are_tasks_due: true }));
     }
 
     pub(super) fn restart_tasks(&mut self, tasks: Leader) {
@@ -94,7 +92,7 @@ impl Role {
     }
 
     pub(super) fn leading_since(&self) -> Option<MonoTime> {
-        Some(self.leading()?.since)
+        Some(self.leading()?.reconfiguration.leading_since())
     }
 
     pub(super) fn tasks(&self) -> Option<&Leader> {

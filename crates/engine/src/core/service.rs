@@ -303,26 +303,26 @@ impl Measurements {
         now: MonoTime,
     ) -> ServiceView {
         self.disk_lags.observe(view, now);
-        let members = self.service_view(placement, view, now);
-        self.weak_since = members.survival().weakness().map(|_| self.weak_since.unwrap_or(now));
-        ServiceView { weak_since: self.weak_since, ..members }
+        let health = self.service_view(placement, view, now);
+        self.weak_since = health.survival().weakness().map(|_| self.weak_since.unwrap_or(now));
+        ServiceView { weak_since: self.weak_since, ..health }
     }
 
     /// Whether another server could take this one's clients.
-    pub(super) fn has_healthy_alternative(&self, members: &ServiceView, slow_request: Millis) -> bool {
-        let own = members.member(members.own).map_or(Millis::ZERO, |own| own.report.times.total());
-        let since_election = members.at.since(self.quorum.since);
+    pub(super) fn has_healthy_alternative(&self, health: &ServiceView, slow_request: Millis) -> bool {
+        let own = health.member(health.own).map_or(Millis::ZERO, |own| own.report.times.total());
+        let since_election = health.at.since(self.quorum.since);
         // A new leader goes by the reports, as it did a moment ago as a follower.
-        members.alternatives().any(|other| {
+        health.alternatives().any(|other| {
             (other.fault.is_none() || self.disk_lags.awaits_first_answer(other, since_election))
                 && other.report.times.total() < slow_request.max(2 * own)
         })
     }
 
     /// Returns the candidates for leadership, if this server leads.
-    pub(super) fn succession<'v>(&self, members: &'v ServiceView, view: &View<'_>) -> Option<Succession<'v>> {
-        let leader = members.member(members.own).filter(|_| view.replicator.is_leader())?;
-        let links = view.peers.links().filter(|(_, link)| link.is_responsive(members.at));
+    pub(super) fn succession<'v>(&self, health: &'v ServiceView, view: &View<'_>) -> Option<Succession<'v>> {
+        let leader = health.member(health.own).filter(|_| view.replicator.is_leader())?;
+        let links = view.peers.links().filter(|(_, link)| link.is_responsive(health.at));
         let responsive = links.map(|(node, _)| node).collect();
         // A candidate has all committed entries, or all that are older than a measurement interval or two.
         let needed = self.last_indexes[0].min(view.replicator.committed());
@@ -331,7 +331,7 @@ impl Measurements {
         peers.sort_by_key(|peer| (peer.matched, Reverse(peer.node)));
         let caught_up = peers.into_iter().map(|peer| peer.node).collect();
         Some(Succession {
-            view: members,
+            view: health,
             leader,
             responsive,
             caught_up,
@@ -347,9 +347,9 @@ impl Measurements {
         now: MonoTime,
     ) -> Option<NodeId> {
         let longest = longest_log(view.replicator, view.peers, now)?;
-        let members = self.service_view(placement, view, now);
+        let health = self.service_view(placement, view, now);
         let best =
-            self.succession(&members, view).and_then(|succession| succession.best(succession.candidates()));
+            self.succession(&health, view).and_then(|succession| succession.best(succession.candidates()));
         Some(best.map_or(longest, |member| member.node))
     }
 

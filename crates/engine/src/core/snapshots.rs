@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * One snapshot is written at a time. It starts between two entries (invariant 16), and not during an installation.
-//! * Raft sees an offer only after its snapshot is durable here.
+//! * Raft accepts an offer only after its snapshot is durable here.
 //! * The state is replaced only after the round that restarts the log is durable.
 
 use std::collections::BTreeMap;

@@ -68,7 +68,7 @@ pub(crate) struct ApplyBudget {
     pub(crate) slow: SlowCommands,
 }
 
-/// The slow commands that may be applied. A command cannot be interrupted, so a slow one must not run on a thread that has other
+/// The slow commands that may be applied. One takes milliseconds even until it is suspended, so it must not run on a thread that has other
 /// work, or before the results of earlier short commands have been sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlowCommands {

@@ -118,10 +118,19 @@ impl Check {
         };
         match self {
             Check::Threads => probes.fault(context),
-            Check::Data => (!context.server.metrics.status().serving).then(|| {
-                let (applied, last) = context.server.metrics.applied_of();
-                format!("the server is starting: {applied} of {last} log entries are applied")
-            }),
+            Check::Data => {
+                Some(context.server.metrics.status()).filter(|status| !status.serving).map(|status| {
+                    let (applied, last) = context.server.metrics.applied_of();
+                    match status.expansion {
+                        Some(expansion) => {
+                            format!("the server is not serving: {}", expansion.describe(false))
+                        }
+                        None => {
+                            format!("the server is starting: {applied} of {last} log entries are applied")
+                        }
+                    }
+                })
+            }
             Check::Majority => match context.server.metrics.mode() {
                 Some(Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer) => None,
                 Some(Mode::ReadOnly) => {

@@ -246,6 +246,8 @@ impl CoreTask for CoreThread {
             self.watch_membership(now);
             self.check_lines(now);
             self.log_expansion();
+        } else if self.is_stopping {
+            self.check_lines(now);
         }
         if self.follow_up.has_rounds && !matches!(by, RunBy::Inline(Some(_))) {
             self.log.wake();

@@ -96,9 +96,10 @@ impl PeerAddressBook {
     }
 
     pub(crate) fn observe(&self, status: &CoreStatus) {
-        // A server that has yielded is no rival.
-        self.has_leader.store(status.leader.is_some() && status.expansion.is_none(), Ordering::Relaxed);
-        self.has_known_leader.fetch_or(status.leader.is_some(), Ordering::Relaxed);
+        // A server that has yielded, or waits for a majority, is no rival. Its operator may still have to edit its lines.
+        let has_leader = status.leader.is_some() && status.expansion.is_none();
+        self.has_leader.store(has_leader, Ordering::Relaxed);
+        self.has_known_leader.fetch_or(has_leader, Ordering::Relaxed);
         if status.serving && !self.has_served.swap(true, Ordering::Relaxed) {
             self.mark_stale();
         }

@@ -1,11 +1,13 @@
 //! Runs [`ostler_node::LinesWatch`]: writes its records, and logs and publishes its notice.
 
+use std::mem::discriminant;
 use std::thread::JoinHandle;
 
 use ostler_config::ServerConfig;
 use ostler_datadir::recovery;
 use ostler_engine::{Core, SharedState};
 use ostler_node::{DataError, DataPaths, LinesRecord, LinesSettings, LinesWatch};
+use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::MonoTime;
 
 use crate::faults::Faults;
@@ -17,7 +19,7 @@ pub struct LinesTask {
     /// The records that wait for the writer, oldest first.
     queued: Vec<LinesRecord>,
     /// The thread that writes records, because the core must not wait for a disk.
-    writer: Option<JoinHandle<Option<LinesRecord>>>,
+    writer: Option<JoinHandle<Vec<LinesRecord>>>,
 }
 
 /// Whether a server that is no member can authenticate. The secret that the servers generate is given only to members.
@@ -93,8 +95,8 @@ impl LinesTask {
     }
 
     fn join_writer(&mut self) {
-        if let Some(Ok(Some(unwritten))) = self.writer.take().map(JoinHandle::join) {
-            self.queued.insert(0, unwritten);
+        if let Some(Ok(unwritten)) = self.writer.take().map(JoinHandle::join) {
+            self.queued.splice(..0, unwritten);
         }
     }
 }
@@ -106,20 +108,24 @@ impl Drop for LinesTask {
     }
 }
 
-/// Writes records in order. Returns the newest conflicts if they must be written again.
-fn write(records: Vec<LinesRecord>, paths: &DataPaths) -> Option<LinesRecord> {
-    let mut unwritten = None;
+/// Writes records in order. Returns those that have failed, unless a later one of their kind replaces them.
+fn write(records: Vec<LinesRecord>, paths: &DataPaths) -> Vec<LinesRecord> {
+    let mut unwritten = Vec::new();
     for record in records {
-        let has_failed = record.write(paths).map_err(warn).is_err();
-        if matches!(record, LinesRecord::Conflicts(_)) {
-            unwritten = has_failed.then_some(record);
+        unwritten.retain(|earlier| discriminant(earlier) != discriminant(&record));
+        if record.write(paths).map_err(warn).is_err() {
+            unwritten.push(record);
         }
     }
     unwritten
 }
 
 fn warn(error: impl std::fmt::Display) {
-    tracing::warn!(%error, "cannot keep track of edits to the server.N lines, or of conflicts with their servers");
+    let line =
+        Line::warning("cannot keep track of edits to the server.N lines, or of conflicts with their servers");
+    if let Some(text) = log_rate_limit::due(line) {
+        tracing::warn!(%error, "{text}");
+    }
 }
 
 #[cfg(test)]
@@ -136,10 +142,11 @@ mod tests {
         let conflicts = |server: u8| Conflicts::from([(server.into(), Conflict::OtherCluster)]);
         let subdirectory = directory.path().join(ostler_storage::SUBDIRECTORY);
         std::fs::write(&subdirectory, "").unwrap();
-        let unwritten = write([2, 3].map(conflicts).map(LinesRecord::Conflicts).into(), &paths).unwrap();
+        let unwritten = write([2, 3].map(conflicts).map(LinesRecord::Conflicts).into(), &paths);
+        assert_eq!(unwritten.len(), 1);
         std::fs::remove_file(&subdirectory).unwrap();
         std::fs::create_dir(&subdirectory).unwrap();
-        assert_eq!(write(vec![unwritten], &paths), None);
+        assert_eq!(write(unwritten, &paths), []);
         assert_eq!(paths.conflicts().unwrap(), conflicts(3));
     }
 }

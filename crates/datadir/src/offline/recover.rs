@@ -468,7 +468,7 @@ impl fmt::Display for RecoverReport {
         }
         writeln!(
             f,
-            "It becomes the only server of a new cluster. All sessions expire, with their ephemeral znodes.\n\
+            "It becomes the first server of a new cluster. All sessions expire, with their ephemeral znodes.\n\
              LOST: every write that the other servers acknowledged without this one, that is, everything \
              after zxid {}.\n\
              Servers of the old cluster cannot join the new one with the data they have. Make sure that none of them \

@@ -23,7 +23,7 @@ pub struct CoreSettings {
     /// The `server.N` lines of this server's configuration. Only its own has a node. A single server records that line in its
     /// state, so that others can join it.
     pub own_members: BTreeMap<ServerId, Member>,
-    /// Whether a single server also records the other lines, and waits for those servers. Otherwise `reconfig` adds them.
+    /// Whether a single server also records the other lines, and waits for those servers. Otherwise `reconfig` has removed them.
     pub adopts_all_lines: bool,
     /// Whether this server is configured as standalone. If it is also the only member, the membership is removed.
     pub is_standalone: bool,

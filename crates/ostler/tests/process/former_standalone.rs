@@ -92,7 +92,8 @@ fn a_recovered_server_serves_alone_only_without_the_lines_of_others() {
     wait_for_reason(&ensemble, 1, "To serve alone, remove the other servers' lines");
     start_as_member(&mut ensemble, 2, true);
     wait_for_reason(&ensemble, 2, "(server 1) have a copy");
-    ensemble.stop(1);
+    (1..=2).for_each(|id| ensemble.stop(id));
+    assert!(std::fs::read_to_string(ensemble.config_file(1)).unwrap().contains("server.2="));
     ensemble.configure(1, &[(1, "participant")], "standaloneEnabled=false");
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["leader"]);
@@ -124,4 +125,16 @@ fn a_former_standalone_server_replaces_a_member_only_without_data() {
         }
     }
     assert_one_ensemble(&ensemble, &[]);
+}
+
+#[test]
+fn the_last_member_serves_although_its_file_still_lists_the_removed_ones() {
+    let mut ensemble = Ensemble::new(2);
+    ensemble.form(&[1, 2], "standaloneEnabled=false");
+    assert_eq!(ensemble.reconfig(1, &["--remove", "2"]).unwrap(), [1]);
+    wait_for("the marker", || ensemble.data_dir(1).join("ostler/only-member").exists());
+    (1..=2).for_each(|id| ensemble.stop(id));
+    ensemble.configure(1, &MEMBERS[..2], "standaloneEnabled=false");
+    ensemble.start(1);
+    ensemble.wait_for_mode(1, &["leader"]);
 }

@@ -56,10 +56,10 @@ fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
     assert_eq!((&check["good"], &check["newest_snapshot"]["zxid"]), (&true.into(), &report["zxid"]));
 
     ensemble.start(1);
-    ensemble.wait_for_mode(1, &["leader"]);
-    ensemble.start_to_join(2);
-    assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);
-    ensemble.wait_for_mode(2, &["follower"]);
+    ensemble.wait_for_log(1, "waits for 1 more of the voters");
+    assert_eq!(ensemble.mode(1), None);
+    ensemble.start(2);
+    ensemble.wait_until_all_serve();
     block_on(async {
         let client = ensemble.client(2).await;
         client.sync("/").await.unwrap();

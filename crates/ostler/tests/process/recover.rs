@@ -14,6 +14,9 @@ fn recover(data: &str, more: &[&str]) -> std::process::Output {
 fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "standaloneEnabled=false");
+    // Every commit then needs the disk of server 1.
+    ensemble.stop(3);
+    ensemble.wait_until_all_serve();
     let token = block_on(async {
         let client = ensemble.client(1).await;
         client.create("/kept", b"v", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -25,7 +28,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     let refused = recover(&data, &["--yes-i-know"]);
     assert_eq!(refused.status.code(), Some(3));
     assert!(text(&refused.stderr).contains("in use"), "{}", text(&refused.stderr));
-    for id in [1, 2, 3] {
+    for id in [1, 2] {
         ensemble.kill(id);
     }
     ensemble.wipe(2);

@@ -198,7 +198,7 @@ fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Mem
     ensemble.servers.iter().map(member).collect()
 }
 
-/// Whether a single server adds the other servers of its lines by itself. Without `reconfig`, nothing else could.
+/// Whether a single server adds the other servers of its lines by itself: always, unless `reconfig` has removed them.
 pub(super) fn adopts_all_lines(
     config: &ServerConfig,
     data: &ostler_node::Recovered,

@@ -121,15 +121,12 @@ impl Operator {
         }
         self.dispute = is_disputed.then(|| Dispute { since: self.site.timeline.now(), preferred: on[0] });
         let is_documented = on.len() == 1 && !is_disputed;
-        self.uses_reconfig |= is_documented;
         self.intend(self.members.clone());
         self.configure_all()?;
         self.start_copies(&on[..1])?;
         self.site.start(&self.members.ids())?;
         if !is_documented {
             on.iter().try_for_each(|&id| self.await_verdict(id))?;
-        } else if self.members.0.len() > 1 {
-            self.request_members()?;
         }
         Ok(())
     }

@@ -232,7 +232,7 @@ pub struct Replicator {
 }
 
 impl Settings {
-    /// The default timing, for ticks of 50 ms (`ARCHITECTURE.md`, "Fast failover").
+    /// The default timing, for ticks of 50 ms.
     pub fn new(node_id: NodeId) -> Settings {
         Settings {
             node_id,

@@ -136,7 +136,7 @@ promises! {
     /// The old connection of a moved session has no further effect.
     Moved = "moved", "invariants 5a, 6";
     /// Only a client with a session's secret can attach to it.
-    Secrets = "secrets", "ARCHITECTURE.md, session secrets";
+    Secrets = "secrets", "compatibility, session password";
     /// Sequential names are unique and increase.
     Sequential = "sequential", "ZooKeeper: sequence nodes";
     /// A multi is atomic.

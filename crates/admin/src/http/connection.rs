@@ -90,7 +90,7 @@ where
 }
 
 /// Shuts down the write side and waits for the client to close. Closing with unread input, such as an ignored body,
-/// would send a TCP reset that can discard the response (design, "Graceful stop").
+/// would send a TCP reset that can discard the response.
 pub(super) async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
     let discard = async {
         stream.shutdown().await?;

@@ -1,5 +1,8 @@
 //! Fast elections in a new cluster, and after the leader's process has exited.
 //!
+//! The sockets of a process close when it exits, and the followers redial. If the connection is refused, they campaign in turn. A host
+//! failure is detected by the election timeout instead. Followers keep their clients connected in both cases.
+//!
 //! Invariant: a campaign starts only while no leader is known, so that none is deposed.
 
 use ostler_types::time::{Millis, MonoTime};

@@ -77,7 +77,8 @@ const FLUSH_BYTES: usize = 256 << 10;
 /// With more writes than this in one iteration, the core runs on its own thread. The worker keeps reading sockets
 /// meanwhile, so the next batch is as large. A slow disk collects large batches anyway.
 const BULK_WRITES: usize = 64;
-/// At shutdown, the time for a connection to receive its last bytes and close (design, "Graceful stop").
+/// At shutdown, the time for a connection to receive its last bytes and close. Closing with unread input would send a TCP reset,
+/// which can discard replies.
 const LINGER_MS: Millis = Millis(1_000);
 /// Time for a closing connection to receive its remaining output. Without it, a client that has stopped reading would
 /// hold its output and its socket forever.

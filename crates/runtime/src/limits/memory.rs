@@ -7,6 +7,9 @@
 //!
 //! The kernel kills a process that runs out of memory, and a server whose tree exceeds its memory would be killed again
 //! at every start. So near the limit the tree must not grow. All other operations continue.
+//!
+//! Outside the request path, work whose memory grows with the state takes a `Permit` before each step. The tables of words, routes and
+//! peer queries name a `Demand` for each entry, and their dispatchers take its permit.
 
 mod bounds;
 mod command;

@@ -1,4 +1,4 @@
-//! A session is given only to a client that knows its secret (ARCHITECTURE.md, "Session secrets").
+//! A session is given only to a client that knows its secret.
 
 use ostler_types::SessionId;
 

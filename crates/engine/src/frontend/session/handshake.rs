@@ -1,4 +1,8 @@
 //! The handshake: from the first bytes of a connection to an established session (protocol, "Handshake"; invariant 5).
+//!
+//! A session's password is random, and the log and snapshots store its SHA-256. It is compared in constant time before the session or any
+//! connection changes. A session imported from ZooKeeper has a predictable password, and gets a random one ([`ostler_tree::NextSecret`]).
+//! During a migration trial, the same mechanism replaces random passwords with predictable ones.
 
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::time::MonoTime;

@@ -20,6 +20,8 @@ fn transcript(edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
     let member = |(node, (id, spec))| (id, Member { node: Some(NodeId(node)), spec });
     let members = (1..).zip(lines(&[1, 2, 3])).map(member).collect();
     let mut state = State::bootstrapped(7, members, (1..=3).map(NodeId).collect(), 1);
+    // The first entry gives the membership its version.
+    apply(&Action::Propose(Command::Configure(Settings::default())), &mut state);
     let (settings, mut peers) = (&crate::core::tests::settings(), linked(3));
     connect(&mut peers);
     let (mut reconfiguration, mut edits) = (Reconfiguration::new(START), EditedLines::default());
@@ -72,7 +74,15 @@ fn a_new_server_learns_before_it_votes_and_votes_before_another_leaves() {
     let steps = transcript(&[1, 2, 4], |peers| peers.link_up(NodeId(4), 4.into(), VERSION, START));
     assert_eq!(
         steps,
-        ["0 Configure", "0 FollowLines", "0 AddLearner 4", "0 AddVoter 4", "0 Remove 3", "0 FinishReconfig"]
+        [
+            "0 Configure",
+            "0 FollowLines",
+            "0 AddLearner 4",
+            "0 AddVoter 4",
+            "0 AddLearner 3",
+            "0 FinishReconfig",
+            "0 Remove 3"
+        ]
     );
 }
 

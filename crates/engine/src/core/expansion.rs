@@ -271,8 +271,8 @@ impl Expansion {
             Expansion::Discovering => "it is contacting the other voters in its server.N lines".to_owned(),
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
-                 cluster; on each server whose data is not wanted, {DISCARD}. If those servers are gone for good, \
-                 {FORGET}",
+                 cluster; to keep this data, on those servers and no others, {DISCARD}. To keep theirs, do that here. \
+                 If they are gone for good, {FORGET}",
                 list(servers)
             ),
             Expansion::Outdated(servers) => format!(

@@ -72,7 +72,11 @@ impl Operator {
                 !has_written(Some(id)) && (refused.contains(&id) || self.site.host(id).is_damaged)
             });
         } else {
-            unwanted.retain(|&id| id != dispute.preferred);
+            // If the preferred server names others, the rest may have joined it.
+            let answer = self.site.host(dispute.preferred).ask("srvr");
+            let named = answer.split_once(") have a copy").map(|(before, _)| before);
+            let is_named = |id| named.is_none_or(|named| named.contains(&format!("server {id}")));
+            unwanted.retain(|&id| id != dispute.preferred && is_named(id));
         }
         unwanted.retain(|&id| self.site.host(id).is_damaged || refused.contains(&id));
         if unwanted.is_empty() {

@@ -165,10 +165,18 @@ impl PeerAddressBook {
         published.announced.retain(|server, Announcement { addresses, version: announced_at }| {
             // A removed server is no longer dialed. It learns of its removal when it reconnects.
             let Some(lines) = lines.get(server) else { return !published.members.contains(server) };
+            // The announcement may have arrived before the stored lines were compared with the file.
+            if published.foreign.contains(*server) {
+                return false;
+            }
             // The membership may have caught up with the announcement.
             let is_outdated = announced_at.is_some_and(|at| at <= version);
             if is_outdated {
-                published.hosts.extend(addresses.iter().map(|address| (*server, address.host.clone())));
+                // The file's host does not depend on the announcement.
+                let listed = self.config.servers.get(server).map(quorum_addresses).unwrap_or_default();
+                let unlisted =
+                    addresses.iter().filter(|it| listed.iter().all(|listed| listed.host != it.host));
+                published.hosts.extend(unlisted.map(|address| (*server, address.host.clone())));
             }
             !is_outdated && !lines.iter().any(|line| quorum_addresses(line) == *addresses)
         });
@@ -560,6 +568,24 @@ pub(crate) mod tests {
             shown(&address_book.targets(Some(lines), &[spec("a:1:9")], &[], &announced.into())),
             ["2 b:1", "3 c:1 c:5"]
         );
+    }
+
+    #[test]
+    fn a_hello_during_the_start_does_not_change_where_a_renumbered_server_dials() {
+        let (one, _two) = ostler_peers::testing::pair();
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [listed, stored] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let lines = |second| [one.peers.addresses()[0], second].map(|address| format!("{address}:9"));
+        for announced in [format!("self={listed}:9,version=0"), format!("self={stored}:9,version=900000000")]
+        {
+            let policy = PeerPolicy { has_reconfig: true, ..PeerPolicy::default() };
+            let address_book = PeerAddressBook::new(config_of(1, &lines(listed))).with_policy(policy);
+            address_book.met(&hello(2, &announced));
+            assert_eq!(address_book.published.lock().announced.len(), 1);
+            address_book.set_state(state_with(&lines(stored), 2));
+            address_book.update_peers(&one.peers);
+            assert_eq!(shown(&address_book.published.lock().targets), [format!("2 {listed}")], "{announced}");
+        }
     }
 
     #[test]

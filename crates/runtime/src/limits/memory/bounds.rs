@@ -34,7 +34,7 @@ pub enum LimitSource {
 const RESERVE: (u64, u64) = (8 << 20, 512 << 20);
 /// The buffers of a snapshot and of one 1 MB request do not shrink with the limit. This much is reserved for them, up
 /// to a fifth of the limit.
-pub(super) const FIXED_BUFFERS: u64 = 12 << 20;
+const FIXED_BUFFERS: u64 = 12 << 20;
 /// The code and the threads of an empty server.
 const PROGRAM_BYTES: u64 = 24 << 20;
 
@@ -46,6 +46,12 @@ impl MemoryUsage {
     /// Returns the amount of memory that the tree must leave free.
     pub fn reserve(&self) -> u64 {
         (self.limit / 8).max(FIXED_BUFFERS.min(self.limit / 5)).clamp(RESERVE.0, RESERVE.1)
+    }
+
+    /// Returns the part of the reserve that neither reports nor a regrowing tree may use. It is for allocations that cannot ask first:
+    /// the fixed buffers, and the start of a command in the same container.
+    pub(super) fn floor(&self) -> u64 {
+        (self.reserve() / 2).max(FIXED_BUFFERS.min(self.reserve() * 3 / 4))
     }
 
     /// Returns a limit for a tree of this footprint, which does not fit into the current one.

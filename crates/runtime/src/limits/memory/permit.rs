@@ -38,7 +38,7 @@ impl Purpose {
     fn margin(self, usage: MemoryUsage) -> u64 {
         match self {
             Purpose::Recovery => (usage.reserve() / 4).max(COMPACTION_BYTES),
-            Purpose::Report => usage.reserve() / 2,
+            Purpose::Report => usage.floor(),
             Purpose::CatchUp => usage.reserve(),
             Purpose::Background => usage.reserve() * 2,
         }
@@ -175,7 +175,7 @@ mod tests {
         let memory = Memory::default();
         let most = |purpose| (0..).take_while(|&mib| renew(&memory.permit(purpose), mib, 80)).last();
         let purposes = [Purpose::Recovery, Purpose::Report, Purpose::CatchUp, Purpose::Background];
-        assert_eq!(purposes.map(most), [41, 40, 32, 16].map(Some));
+        assert_eq!(purposes.map(most), [41, 36, 32, 16].map(Some));
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
         let memory = Memory::default();
         let [first, second] = [Purpose::Report; 2].map(|purpose| memory.permit(purpose));
         assert!(renew(&first, 30, 80) && !renew(&second, 30, 80));
-        assert!(renew(&first, 1, 110) && renew(&second, 8, 110) && !renew(&first, 2, 110));
+        assert!(renew(&first, 1, 110) && renew(&second, 4, 110) && !renew(&first, 2, 110));
         drop((first, second));
         assert_eq!(*memory.granted.lock(), 0);
     }

@@ -1,6 +1,6 @@
 //! Decides whether the tree may grow.
 
-use super::bounds::{FIXED_BUFFERS, MemoryUsage};
+use super::bounds::MemoryUsage;
 
 /// Level of memory pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +16,7 @@ pub enum MemoryPressure {
 /// Derives the pressure level with hysteresis, so that it does not flap at the limit.
 ///
 /// Deletes return little memory to the system: the allocator keeps it for the next znodes. So the tree may grow back to its largest
-/// size although the process is inside the reserve. Half of the reserve stays free, and more of one that barely holds the buffers.
+/// size although the process is inside the reserve, down to its [floor](MemoryUsage::floor).
 #[derive(Debug, Default)]
 pub(super) struct PressureDetector {
     supply: MemoryPressure,
@@ -30,7 +30,7 @@ pub(super) struct PressureDetector {
 impl PressureDetector {
     /// `tree` returns the size of the tree; it is not called while memory is plentiful.
     pub(super) fn update(&mut self, room: &MemoryUsage, tree: impl FnOnce() -> u64) -> MemoryPressure {
-        let (left, reserve) = (room.left(), room.reserve());
+        let (left, reserve, floor) = (room.left(), room.reserve(), room.floor());
         let enough = if self.supply > MemoryPressure::Enough { reserve * 5 / 2 } else { reserve * 2 };
         if left >= reserve * 3 {
             *self = PressureDetector::default();
@@ -40,7 +40,6 @@ impl PressureDetector {
         self.peak = self.peak.max(tree);
         let was_short = self.supply == MemoryPressure::Short;
         // Leaving a shortage takes more than avoiding one.
-        let floor = (reserve / 2).max(FIXED_BUFFERS.min(reserve * 3 / 4));
         let is_short = if was_short {
             left < floor + reserve / 8 || left < reserve * 3 / 2 && tree + reserve / 16 >= self.peak
         } else {

@@ -121,6 +121,8 @@ struct Records {
     watching: HashMap<SessionId, (u32, Option<u32>), FixedState>,
     names: IdentityTable,
     stalls: VecDeque<Stall>,
+    /// The start and end of the newest of them. The wall clock may have been set during it.
+    last_stall: Option<(MonoTime, MonoTime)>,
     proxies: Proxies,
     hosts: Hosts,
     /// The periods in which no server had a quorum, oldest first.
@@ -183,7 +185,8 @@ impl Recorder {
 
     /// Records a stall of the server that has just ended.
     pub fn stalled(&self, length: Millis, now: MonoTime) {
-        let stalls = &mut self.records.lock().stalls;
+        let Records { stalls, last_stall, .. } = &mut *self.records.lock();
+        *last_stall = Some((now.saturating_sub(length), now));
         if stalls.len() == STALLS {
             stalls.pop_front();
         }
@@ -196,9 +199,7 @@ impl Recorder {
         if observed != MonoTime::ZERO && now.since(observed) > STALL_MS {
             return Some((observed, now));
         }
-        let stall = *self.records.lock().stalls.back()?;
-        let ended = now.saturating_sub(Millis(self.wall_ms(now).abs_diff(stall.until_ms)));
-        Some((ended.saturating_sub(stall.for_ms.into()), ended))
+        self.records.lock().last_stall
     }
 
     /// Returns this server's id.

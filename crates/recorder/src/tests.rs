@@ -225,6 +225,14 @@ fn stalls_are_reported_for_the_sessions_that_they_overlap() {
 }
 
 #[test]
+fn a_clock_that_is_set_during_a_stall_does_not_shift_it() {
+    let (recorder, now) = (recorder(10), MonoTime(8_000));
+    recorder.stalled(Millis(6_000), now);
+    recorder.observe(now, T0 + 60_000);
+    assert_eq!(recorder.last_stall(now), Some((MonoTime(2_000), now)));
+}
+
+#[test]
 fn the_newest_64_stalls_are_kept() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, MonoTime(1_000));

@@ -32,7 +32,7 @@ const WINDOW_BOUNDS_US: (u64, u64) = (128, 100_000);
 /// While its oldest write waits longer than this many windows, the window grows. So a disk that has just become slow leaves this
 /// fraction of the capacity. Overload has that effect only if commands take this many times their cost.
 const STALL_WINDOWS: u64 = 16;
-/// A new leader relies on its estimate of the latency for this long. Under a flood, no sample would correct it.
+/// A new leader relies on its estimate of the latency for at most this long. Under a flood, no sample would correct it.
 const ASSUMED_LATENCY_MS: Millis = Millis(10_000);
 /// Without contention the window is this many times as wide.
 const ALONE_FACTOR: u64 = 8;
@@ -261,7 +261,10 @@ impl<T> LogSchedule<T> {
             if write.is_sample && self.is_nearly_empty() {
                 // A stall must not pass for the usual latency.
                 let took_us = (took.get() * 1_000).min(2 * self.window());
-                self.latency_us = (3 * self.latency_us + took_us) / 4;
+                let assumed = self.assumed_latency.as_mut().map(|(latency_us, _)| latency_us);
+                for latency_us in assumed.into_iter().chain([&mut self.latency_us]) {
+                    *latency_us = (3 * *latency_us + took_us) / 4;
+                }
             }
             if write.ticket.event_cost > 0 {
                 self.deliveries[write.part as usize].push(write.ticket, index, now);

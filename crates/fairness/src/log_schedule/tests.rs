@@ -397,3 +397,14 @@ fn a_new_leader_assumes_a_latency_only_for_a_while() {
     });
     assert_eq!(windows, [50_000, LogSchedule::<()>::default().window()]);
 }
+
+#[test]
+fn samples_correct_the_assumed_latency() {
+    let mut schedule = LogSchedule::with_latency(Millis(50), MonoTime::ZERO);
+    let ticket = Ticket::new(1, Class { group: 1, member: 0, weight: 1 }, 7);
+    for write in 1..=20 {
+        schedule.submit(ticket, (), MonoTime(10 * write), |()| write);
+        schedule.applied(write, LogIndex(write), MonoTime(10 * write + 1));
+    }
+    assert_eq!(schedule.window(), LogSchedule::<()>::default().window());
+}

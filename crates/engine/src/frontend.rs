@@ -391,7 +391,7 @@ impl Frontend {
         Some(FrontendRequests {
             frontend: self.id,
             commands: std::mem::take(&mut self.commands),
-            handshakes: std::mem::take(&mut self.handshakes),
+            handshakes: self.take_handshakes(),
             touches,
             heard_through: self.heartbeats.reported_through(),
             barrier: self.request_barrier(),

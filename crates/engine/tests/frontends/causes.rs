@@ -69,6 +69,20 @@ fn a_handshake_that_the_client_abandoned_during_a_stall_is_not_its_fault() {
 }
 
 #[test]
+fn a_resume_that_arrives_with_its_close_attaches_only_a_disconnected_session() {
+    for (is_connected, attached) in [(true, 1), (false, 2)] {
+        let (mut world, session) = world();
+        if !is_connected {
+            world.cut(session.peer);
+        }
+        let retry = world.open(0);
+        world.ask_session(retry, TIMEOUT_MS, Some(&session));
+        world.cut_after_input(retry);
+        assert_eq!(record(&mut world, &session)["attached"], attached);
+    }
+}
+
+#[test]
 fn an_abandoned_handshake_is_the_cause_if_it_was_slow() {
     for (steps, expected) in [(1, "client_gone"), (8, "slow_handshake")] {
         let (mut world, session) = world();

@@ -396,6 +396,17 @@ impl World {
         }
     }
 
+    /// Lets the frontend read a connection's input and its end in one iteration.
+    pub fn cut_after_input(&mut self, peer: Peer) {
+        let socket = &mut self.sockets[peer.0];
+        self.frontends[socket.frontend].receive(
+            socket.id,
+            &Vec::from_iter(socket.to_server.drain(..)),
+            self.now,
+        );
+        self.cut(peer);
+    }
+
     pub fn closed(&self, peer: Peer) -> Option<ConnectionEnd> {
         self.sockets[peer.0].closed
     }

@@ -44,6 +44,37 @@ fn a_paused_server_notices_the_pause_and_expires_no_waiting_session() {
     });
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_resume_whose_client_has_left_does_not_take_the_session() {
+    use std::io::Write;
+    use std::net::{Shutdown, TcpStream};
+
+    let dir = tempfile::tempdir().unwrap();
+    block_on(async {
+        let server = Server::start(dir.path(), "");
+        let client = server.client().await;
+        let mut bytes = vec![];
+        ostler_wire::ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: ostler_types::Zxid::ZERO,
+            timeout_ms: 30_000,
+            session: client.session().id,
+            password: Some(&client.session().password),
+            read_only: None,
+        }
+        .encode(&mut bytes);
+        // The server finds the request and the close together, as after a pause.
+        let mut abandoned = TcpStream::connect(server.address).unwrap();
+        rustix::net::sockopt::set_tcp_cork(&abandoned, true).unwrap();
+        abandoned.write_all(&bytes).unwrap();
+        abandoned.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(abandoned.read(&mut [0]).unwrap(), 0);
+        client.create("/kept", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
+        server.stop();
+    });
+}
+
 #[test]
 fn unread_log_output_blocks_no_client() {
     let dir = tempfile::tempdir().unwrap();

@@ -491,14 +491,17 @@ impl Worker {
                     self.begin_handshake(id, &scratch[..count], now);
                     return now;
                 }
+                self.sole_client.note(id);
+                self.frontend.receive(id, &scratch[..count], now);
                 if count < scratch.len() && !socket.read_closed {
                     // A short read of a stream socket has emptied it.
                     socket.readable = false;
+                } else if socket.read_closed && self.frontend.is_connecting(id) {
+                    // The next read would come after the frontend has passed the handshake on.
+                    self.drop_connection(id, ConnectionEnd::PeerClosed, now);
                 } else {
                     self.unfinished.push(id);
                 }
-                self.sole_client.note(id);
-                self.frontend.receive(id, &scratch[..count], now);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),

@@ -110,6 +110,11 @@ impl Frontend {
         matches!(self.connections[id].phase, Phase::Text)
     }
 
+    /// Whether the connection waits for its session to be created or attached.
+    pub fn is_connecting(&self, id: ConnId) -> bool {
+        self.connections.get(id).is_some_and(|connection| matches!(connection.phase, Phase::Connecting(_)))
+    }
+
     pub(in crate::frontend) fn handle_connect(
         &mut self,
         id: ConnId,
@@ -270,6 +275,25 @@ impl Frontend {
                 self.refuse_session(id, connecting.has_read_only);
             }
         }
+    }
+
+    /// Takes the handshakes for the core, except the resumes of clients that have left. After a pause, the backlog has many of those, and
+    /// each would take its session from the server that the client has tried next. The resume of a session whose connection has ended
+    /// here is kept: it displaces nothing, and shows that the client was not gone.
+    pub(in crate::frontend) fn take_handshakes(&mut self) -> Vec<Handshake> {
+        let mut handshakes = std::mem::take(&mut self.handshakes);
+        handshakes.retain(|handshake| match handshake {
+            &Handshake::Attach { connection, session, seen, .. } => {
+                self.connections.by_token(connection).is_some()
+                    || self
+                        .settings
+                        .recorder
+                        .evidence(session, seen)
+                        .is_some_and(|evidence| evidence.end != 0)
+            }
+            Handshake::Create { .. } => true,
+        });
+        handshakes
     }
 
     /// Whether this is a secret of an existing session.

@@ -3,8 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ostler_engine::identity::DISCARD;
-use ostler_engine::identity::is_stranger;
+use ostler_engine::identity::{DISCARD, is_stranger};
 use ostler_storage::Identity;
 use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
@@ -480,8 +479,8 @@ impl Discovery {
         let is_settled = self.first_status.is_some_and(|at| self.now >= at + ADMISSION_MS);
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
             Some(PeerStatus::Replaceable { .. }) if matches!(this, PriorData::Restored(_)) => format!(
-                "{this}, but servers in its server.N lines (seen at {servers}) belong to another cluster; on each server \
-                 whose data is not wanted, {DISCARD}"
+                "{this}, but servers in its server.N lines (seen at {servers}) belong to another cluster; to keep this \
+                 data, on those servers and no others, {DISCARD}. To keep theirs, do that here"
             ),
             Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \

@@ -423,8 +423,8 @@ impl CoreThread {
             }
             PeerEvent::OtherCluster { server_id, has_leader } => {
                 self.resources.faults().other_cluster.set(format!(
-                    "it has no quorum, and server {server_id} belongs to another cluster or has a copy of its data; on each \
-                     server whose data is not wanted, {DISCARD}"
+                    "it has no quorum, and server {server_id} belongs to another cluster or has a copy of its data; to keep \
+                     this data, on server {server_id}, {DISCARD}. To keep that server's, do that here"
                 ));
                 self.core.peer_in_other_cluster(server_id, has_leader, now);
             }

@@ -548,7 +548,8 @@ impl Core {
     }
 
     fn server_of(&self, node: NodeId) -> Option<ServerId> {
-        self.slot_of(node).map(|slot| self.replica.state().read().membership().id_of(slot))
+        let state = self.replica.state().read();
+        self.peers.slot_of(node, state.membership()).map(|slot| state.membership().id_of(slot))
     }
 }
 

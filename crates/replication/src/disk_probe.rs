@@ -4,10 +4,9 @@
 //! long they take. So a voter that misses its leader, and a leader that misses its quorum, first time their disks. They keep their roles
 //! until the silence has lasted as long as an election on such disks would.
 
-use ostler_types::quorum::Quorum;
-
 use std::collections::BTreeMap;
 
+use ostler_types::quorum::Quorum;
 use raft::eraftpb::{Message, MessageType};
 
 use crate::Replicator;

@@ -1,12 +1,11 @@
 //! Reads the membership from the servers' HTTP API and plans the next change towards the desired pods.
 
-use ostler_types::quorum::Quorum;
-
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
 use hyper::StatusCode;
+use ostler_types::quorum::Quorum;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

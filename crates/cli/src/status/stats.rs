@@ -153,7 +153,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// ` /127.0.0.1:53210[1](queued=0,recved=5,sent=5,sid=0x1,lop=PING,...)`
-    pub fn read(line: &str) -> Option<Connection> {
+    pub(super) fn read(line: &str) -> Option<Connection> {
         let (address, rest) = line.trim().strip_prefix('/')?.rsplit_once('[')?;
         let (_, fields) = rest.split_once('(')?;
         let fields = fields.trim_end_matches(')');

@@ -6,7 +6,6 @@ mod idlers;
 mod in_doubt;
 mod misbehaviour;
 mod proxied;
-#[cfg(test)]
 mod scripted;
 mod workload;
 

@@ -38,8 +38,7 @@ mod program;
 mod promises;
 mod proxy;
 mod random;
-#[cfg(test)]
-mod scripts;
+pub mod script;
 mod search;
 mod server;
 mod server_lines;

@@ -1,4 +1,4 @@
-//! Clients of [scripted scenarios](crate::scripts), which send only heartbeats and the script's requests.
+//! Clients of [scripted scenarios](crate::script), which send only heartbeats and the script's requests.
 
 use ostler_wire::Request;
 

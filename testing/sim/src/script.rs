@@ -1,11 +1,7 @@
-//! Scripted scenarios: tests of rules about time, in virtual time.
+//! Scripted scenarios, for the tests in `tests/scripts`.
 //!
 //! A script injects its own faults and drives its own clients. The checkers of clients, logs and states observe it, and the seed
 //! only varies delays, clocks and limits.
-
-mod causes;
-mod expiry;
-mod leaders;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
@@ -20,16 +16,16 @@ use crate::{Micros, Options, Scenario, Trace};
 
 const SEEDS: u64 = 4;
 /// The resolution of measured times.
-const POLL: Duration = Duration::from_millis(10);
+pub const POLL: Duration = Duration::from_millis(10);
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// Lines of the trace that a failed script prints.
 const TAIL: usize = 80;
 
-const fn seconds(count: u64) -> Duration {
+pub const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-const fn millis(count: u64) -> Duration {
+pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
@@ -38,7 +34,7 @@ fn micros(duration: Duration) -> Micros {
 }
 
 /// Runs a script on a healthy ensemble, once for each seed. Then ends its faults and runs the final checks.
-fn run(servers: u8, script: impl Fn(&mut Script)) {
+pub fn run(servers: u8, script: impl Fn(&mut Script)) {
     for seed in 0..SEEDS {
         let options =
             Options { servers, clients: 0, programs: 0, scenario: Scenario::Chaos, ..Options::new(seed) };
@@ -56,7 +52,7 @@ fn run(servers: u8, script: impl Fn(&mut Script)) {
 
 /// A client and its first session.
 #[derive(Clone, Copy, Debug)]
-struct Session {
+pub struct Session {
     client: usize,
     id: SessionId,
 }
@@ -68,7 +64,7 @@ impl Session {
 }
 
 /// Servers are numbered from 0.
-struct Script {
+pub struct Script {
     world: World,
 }
 
@@ -87,14 +83,14 @@ impl Script {
     }
 
     #[track_caller]
-    fn wait(&mut self, length: Duration) {
+    pub fn wait(&mut self, length: Duration) {
         self.world.run_until(self.world.now + micros(length));
         self.assert_promises();
     }
 
     /// Runs until a condition holds, and returns how long that took.
     #[track_caller]
-    fn time_until(&mut self, what: &str, holds: impl Fn(&Script) -> bool) -> Duration {
+    pub fn time_until(&mut self, what: &str, holds: impl Fn(&Script) -> bool) -> Duration {
         let mut waited = Duration::ZERO;
         while !holds(self) {
             assert!(waited < WAIT_LIMIT, "timed out waiting for {what}");
@@ -111,45 +107,60 @@ impl Script {
         }
     }
 
-    /// Returns how often the run has reached a branch that [`World::rare`] marks.
-    fn marks(&self, what: &str) -> u64 {
+    /// Returns how often the run has reached a branch that `World::rare` marks.
+    pub fn marks(&self, what: &str) -> u64 {
         self.world.outcome.rare.get(what).copied().unwrap_or(0)
     }
 }
 
 /// Servers.
 impl Script {
-    fn servers(&self) -> Vec<usize> {
+    pub fn servers(&self) -> Vec<usize> {
         (0..self.world.servers.len()).collect()
     }
 
-    fn leader(&self) -> usize {
-        self.world.leader().expect("there is a leader")
+    pub fn leader(&self) -> usize {
+        self.elected().expect("there is a leader")
     }
 
-    fn followers(&self) -> Vec<usize> {
+    /// Returns the leader, unless there is none.
+    pub fn elected(&self) -> Option<usize> {
+        self.world.leader()
+    }
+
+    /// Returns the time of the last election.
+    pub fn led_since(&self) -> Micros {
+        self.world.promises.expiry.led_since()
+    }
+
+    /// Returns the number of connections that servers have closed for a reason.
+    pub fn closed_for(&self, reason: &str) -> u64 {
+        self.world.promises.connections.closed.get(reason).copied().unwrap_or(0)
+    }
+
+    pub fn followers(&self) -> Vec<usize> {
         self.servers().into_iter().filter(|&server| server != self.leader()).collect()
     }
 
-    fn kill(&mut self, server: usize) {
+    pub fn kill(&mut self, server: usize) {
         self.world.trouble(self.world.now);
         self.world.die(server, false);
     }
 
-    fn start(&mut self, server: usize) {
+    pub fn start(&mut self, server: usize) {
         self.world.trouble(self.world.now);
         self.world.start(server);
     }
 
-    fn pause(&mut self, server: usize, length: Duration) {
+    pub fn pause(&mut self, server: usize, length: Duration) {
         assert!(self.world.pause(server, micros(length)), "the server is down or paused");
     }
 
-    fn isolate(&mut self, server: usize, length: Duration) {
+    pub fn isolate(&mut self, server: usize, length: Duration) {
         self.world.isolate(server, self.world.now + micros(length));
     }
 
-    fn slow_disk(&mut self, server: usize, fsync: Duration, length: Duration) {
+    pub fn slow_disk(&mut self, server: usize, fsync: Duration, length: Duration) {
         let until = self.world.now + micros(length);
         self.world.servers[server].slow_disk = SlowDisk::constant(until, micros(fsync));
         self.world.trouble(until + micros(fsync));
@@ -159,7 +170,7 @@ impl Script {
 /// Clients.
 impl Script {
     /// Opens a session with an ephemeral znode. Its client sends heartbeats, and reconnects only to `servers`.
-    fn open(&mut self, servers: &[usize], timeout: Duration) -> Session {
+    pub fn open(&mut self, servers: &[usize], timeout: Duration) -> Session {
         let client = self.world.clients.len();
         let new = Client::scripted(client, servers, timeout.as_millis() as u32, &mut self.world.random);
         self.world.clients.push(new);
@@ -172,28 +183,34 @@ impl Script {
     }
 
     /// Sets the servers to which a client reconnects.
-    fn redirect(&mut self, session: Session, servers: &[usize]) {
+    pub fn redirect(&mut self, session: Session, servers: &[usize]) {
         self.world.clients[session.client].restrict_to(servers);
     }
 
     /// Stops a client's process, which keeps its connection.
-    fn freeze(&mut self, session: Session, length: Duration) {
+    pub fn freeze(&mut self, session: Session, length: Duration) {
         self.world.stall(session.client, micros(length));
     }
 
     /// Closes a client's connection. It reconnects after `away`.
-    fn disconnect(&mut self, session: Session, away: Duration) {
+    pub fn disconnect(&mut self, session: Session, away: Duration) {
         assert!(self.world.vanish(session.client, micros(away), true), "the client is disconnected");
     }
 
-    fn start_write(&mut self, session: Session) {
+    /// Sends a ping, even if the client is frozen.
+    pub fn ping(&mut self, session: Session) {
+        let socket = self.world.clients[session.client].socket().expect("it is connected");
+        self.world.send_pings(session.client, socket, 1);
+    }
+
+    pub fn start_write(&mut self, session: Session) {
         assert!(self.is_connected(session), "the client is disconnected");
         self.world.set_data(session.client, &session.ephemeral());
     }
 
     /// Returns the latency of a successful write.
     #[track_caller]
-    fn write(&mut self, session: Session) -> Duration {
+    pub fn write(&mut self, session: Session) -> Duration {
         let (before, unanswered) = (self.last_write(session), self.world.outcome.unknown);
         self.start_write(session);
         let latency = self.time_until("a response", |run| run.world.clients[session.client].is_idle());
@@ -208,13 +225,13 @@ impl Script {
         self.world.promises.model.znodes.now(&session.ephemeral()).map(|znode| znode.bytes().to_vec())
     }
 
-    fn is_connected(&self, session: Session) -> bool {
+    pub fn is_connected(&self, session: Session) -> bool {
         let client = &self.world.clients[session.client];
         client.is_up() && client.session() == Some(session.id)
     }
 
     /// Whether the log still has the session and its ephemeral znode.
-    fn is_alive(&self, session: Session) -> bool {
+    pub fn is_alive(&self, session: Session) -> bool {
         let model = &self.world.promises.model;
         let is_alive = model.sessions[&session.id].end.is_none();
         assert_eq!(
@@ -226,18 +243,18 @@ impl Script {
     }
 
     /// Returns how often the session has been resumed.
-    fn reconnects(&self, session: Session) -> usize {
+    pub fn reconnects(&self, session: Session) -> usize {
         self.world.promises.model.sessions[&session.id].attached.len() - 1
     }
 
     #[track_caller]
-    fn time_until_expiry(&mut self, session: Session) -> Duration {
+    pub fn time_until_expiry(&mut self, session: Session) -> Duration {
         self.time_until("the expiry", |run| !run.is_alive(session))
     }
 
     /// Waits for the expiry, and returns the cause that `ostler session explain` reports.
     #[track_caller]
-    fn cause(&mut self, session: Session) -> Cause {
+    pub fn cause(&mut self, session: Session) -> Cause {
         self.time_until_expiry(session);
         let cause =
             self.world.query_diagnosis(session.id).unwrap_or_else(|violation| panic!("{}", violation.why));

@@ -50,11 +50,11 @@ fn a_short_silence_on_slow_disks_causes_no_election_and_no_disconnect() {
         run(3, |run| {
             let sessions: Vec<_> =
                 run.servers().into_iter().map(|server| run.open(&[server], seconds(9))).collect();
-            let elected = run.world.promises.expiry.led_since();
+            let elected = run.led_since();
             run.servers().into_iter().for_each(|server| run.slow_disk(server, seconds(2), seconds(20)));
             fault(run);
             run.wait(seconds(20));
-            assert_eq!(run.world.promises.expiry.led_since(), elected);
+            assert_eq!(run.led_since(), elected);
             assert!(
                 sessions.iter().all(|&session| run.is_connected(session) && run.reconnects(session) == 0)
             );
@@ -107,7 +107,7 @@ fn a_leader_hands_over_when_a_write_to_its_disk_takes_too_long() {
         let session = run.open(&[leader], TIMEOUT);
         run.slow_disk(leader, seconds(20), seconds(1));
         run.write(session);
-        let led = run.time_until("another leader", |run| run.world.leader().is_some_and(|it| it != leader));
+        let led = run.time_until("another leader", |run| run.elected().is_some_and(|it| it != leader));
         assert!(led.abs_diff(millis(6_400)) < millis(300), "{led:?}");
         assert_eq!((run.marks("stuck disks of leaders"), run.reconnects(session)), (1, 0));
     });

@@ -49,12 +49,11 @@ fn a_client_that_wakes_while_its_expiry_waits_for_the_disk_gets_no_reply() {
             run.freeze(session, TIMEOUT + 2 * SLACK);
             run.servers().into_iter().for_each(|server| run.slow_disk(server, seconds(3), 2 * TIMEOUT));
             run.wait(TIMEOUT + SLACK);
-            let socket = run.world.clients[session.client].socket().expect("it is connected");
-            run.world.send_pings(session.client, socket, 1);
+            run.ping(session);
             run.wait(2 * SLACK);
             assert!(run.is_alive(session));
             run.time_until_expiry(session);
-            assert_eq!(run.world.promises.connections.closed.get("TimedOut"), Some(&1));
+            assert_eq!(run.closed_for("TimedOut"), 1);
         });
     }
 }
@@ -110,7 +109,7 @@ fn after_a_restart_a_session_has_its_whole_timeout_again() {
             run.servers().into_iter().for_each(|server| run.kill(server));
             run.wait(2 * TIMEOUT);
             run.servers().into_iter().for_each(|server| run.start(server));
-            let election = run.time_until("a leader", |run| run.world.leader().is_some());
+            let election = run.time_until("a leader", |run| run.elected().is_some());
             let lasted = run.time_until_expiry(session);
             assert!(
                 election + lasted >= TIMEOUT && lasted < TIMEOUT * 4 / 3 + SLACK,

@@ -22,13 +22,15 @@ fn short(scenario: Scenario, seed: u64) -> Options {
 
 #[test]
 fn every_scenario_keeps_the_promises_and_the_same_seed_gives_the_same_trace() {
-    let mut traces = std::collections::BTreeSet::new();
-    for (number, &scenario) in Scenario::ALL.iter().enumerate() {
-        let options = short(scenario, 300 + number as u64);
-        let first = keeps_its_promises(options.clone());
-        assert_eq!(first, keeps_its_promises(options), "{scenario}");
-        traces.insert(first);
-    }
+    let start = |(seed, &scenario): (u64, &Scenario)| {
+        std::thread::spawn(move || {
+            let first = keeps_its_promises(short(scenario, seed));
+            assert_eq!(first, keeps_its_promises(short(scenario, seed)), "{scenario}");
+            first
+        })
+    };
+    let runs = Vec::from_iter((300..).zip(Scenario::ALL).map(start));
+    let traces = std::collections::BTreeSet::from_iter(runs.into_iter().map(|run| run.join().unwrap()));
     assert_eq!(traces.len(), Scenario::ALL.len(), "other seeds give other traces");
 }
 

@@ -1,6 +1,8 @@
 # Functions shared by the scripts in this directory. Source it from the root of the repository.
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+# For tools and earlier releases, which do not depend on the checkout. compat/lib/toolchain.py has the same directory.
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/ostler-tests
 
 # need PROGRAM PACKAGE...: installs the Debian packages if the program is missing.
 need() {

@@ -1,6 +1,6 @@
 """What a suite needs on the machine: found, or installed from the package registries by their ordinary clients.
 
-Everything lands under `compat/.work`; only Debian packages go to the system, and only when a tool is missing.
+Everything lands under `compat/.work` or `CACHE`; only Debian packages go to the system, and only when a tool is missing.
 """
 
 import functools
@@ -13,6 +13,8 @@ from pathlib import Path
 COMPAT = Path(__file__).resolve().parent.parent
 REPOSITORY = COMPAT.parent
 WORK = COMPAT / ".work"
+# For builds that do not depend on the checkout. .ci/lib.sh has the same directory.
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ostler-tests"
 
 ZOOKEEPER_VERSION = "3.9.6"
 

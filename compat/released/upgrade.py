@@ -12,7 +12,7 @@ from typing import Any
 
 import toolchain
 
-PROGRAMS = toolchain.WORK / "released" / "programs"
+PROGRAMS = toolchain.CACHE / "releases"
 # Elections with time enough on a busy machine, as in crates/ostler/tests/process/ensemble_failover.rs; no port but those of `ostler dev`.
 SETTINGS = ("ostler.tickMs=100", "admin.enableServer=false")
 PATIENCE_S = 120

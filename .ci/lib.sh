@@ -14,7 +14,8 @@ need() {
         exit 1
     fi
     echo "installing $*"
-    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "$@" >/dev/null
+    # apt-get fails if another step is running it.
+    flock --close /var/lib/apt apt-get update -qq && DEBIAN_FRONTEND=noninteractive flock --close /var/lib/apt apt-get install -y -qq "$@" >/dev/null
 }
 
 # from_conda DIRECTORY PACKAGE...: installs conda-forge packages in the directory, unless they are installed already, and puts their

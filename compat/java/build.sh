@@ -19,6 +19,8 @@ build() {
 }
 
 fetch() {
-    mvn -B -q "-Dmaven.repo.local=$1" ${2+"$2"} -f "$pom" dependency:copy-dependencies "-DoutputDirectory=$work/lib" \
+    cache=${XDG_CACHE_HOME:-$HOME/.cache}/ostler-tests
+    mkdir -p "$cache"
+    flock "$cache/.maven.lock" mvn -B -q "-Dmaven.repo.local=$1" ${2+"$2"} -f "$pom" dependency:copy-dependencies "-DoutputDirectory=$work/lib" \
         >"$work/mvn.log" 2>&1
 }

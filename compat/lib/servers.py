@@ -1,5 +1,6 @@
 """The server under test, or an ensemble of them: one configuration file, two programs that read it."""
 
+import functools
 import os
 import random
 import re
@@ -45,12 +46,22 @@ START_LIMIT_S = 60
 STOP_LIMIT_S = 20
 
 
+@functools.cache
+def _reserve(port: int) -> socket.socket:
+    """Keeps other test processes from choosing a TCP port, by holding the UDP port of that number, as `ostler_testkit` does."""
+    with socket.socket(type=socket.SOCK_DGRAM) as reservation:
+        reservation.bind(("127.0.0.1", port))
+        return reservation.dup()
+
+
 def free_ports(count=1):
     """Loopback TCP ports nobody listens on now, lowest first and adjacent, below the kernel's ephemeral range."""
     for base in range(20000 + (os.getpid() * 37) % 8000, 32000, max(count, 1)):
         held = []
         try:
             for port in range(base, base + count):
+                # First, because the probe would keep the owner's server from binding the port.
+                _reserve(port)
                 listener = socket.socket()
                 held.append(listener)
                 listener.bind(("127.0.0.1", port))

@@ -128,10 +128,12 @@ def run(name, server_kind, keep=False, **options):
     kit = Kit(name, server_kind, **options)
     try:
         module = load(name)
-        if hasattr(module, "prepare"):
-            module.prepare(kit)
-        started = time.monotonic()
-        cases = _run_with_server(module, kit, keep)
+        # All modes of a suite share its programs.
+        with toolchain.exclusive(toolchain.WORK / "logs" / name):
+            if hasattr(module, "prepare"):
+                module.prepare(kit)
+            started = time.monotonic()
+            cases = _run_with_server(module, kit, keep)
     except toolchain.Unavailable as error:
         print(f"left out: suite {name}: {error}")
         return Result(name, [], [], 0)

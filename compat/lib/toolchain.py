@@ -3,11 +3,14 @@
 Everything lands under `compat/.work` or `CACHE`; only Debian packages go to the system, and only when a tool is missing.
 """
 
+import contextlib
+import fcntl
 import functools
 import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 COMPAT = Path(__file__).resolve().parent.parent
@@ -17,6 +20,9 @@ WORK = COMPAT / ".work"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ostler-tests"
 
 ZOOKEEPER_VERSION = "3.9.6"
+
+# apt-get fails if another suite is running it.
+APT_GET = ["flock", "--close", "/var/lib/apt", "apt-get", "-qq"]
 
 # Options for a JVM that shares a small machine with several others.
 SMALL_JVM = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
@@ -71,9 +77,9 @@ def apt_get(*packages):
         raise SetupError(f"please run as root, or first: apt-get install {wanted}")
     environment = dict(os.environ, DEBIAN_FRONTEND="noninteractive")
     note(f"apt-get install {wanted}")
-    install = ["apt-get", "-qq", "-y", "--no-install-recommends", "install", *packages]
+    install = [*APT_GET, "-y", "--no-install-recommends", "install", *packages]
     if subprocess.run(install, env=environment, stdout=subprocess.DEVNULL).returncode != 0:
-        run(["apt-get", "-qq", "update"], env=environment)
+        run([*APT_GET, "update"], env=environment)
         run(install, env=environment)
 
 
@@ -106,10 +112,10 @@ def debian_packages(directory, *packages):
 def download(directory, *packages):
     """Downloads Debian's packages into a directory."""
     note(f"apt-get download {' '.join(packages)}")
-    command = ["apt-get", "-qq", "download", *packages]
+    command = [*APT_GET, "download", *packages]
     if subprocess.run(command, cwd=directory, capture_output=True).returncode != 0:
         try:
-            run(["apt-get", "-qq", "update"])
+            run([*APT_GET, "update"])
             run(command, cwd=directory)
         except SetupError as error:
             raise Unavailable(f"please install {' '.join(packages)}: {str(error).splitlines()[-1]}") from error
@@ -146,16 +152,25 @@ def note(text):
     print(f"  .. {text}", file=sys.stderr, flush=True)
 
 
+@contextlib.contextmanager
+def exclusive(path: Path) -> Iterator[None]:
+    """Waits until no other process or thread has locked this path, and locks it."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with open(path.with_name(f".{path.name}.lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def once(directory, key, make):
     """Calls `make(directory)` unless it has already succeeded there for the same `key` (versions, lock files)."""
     directory = Path(directory)
     stamp = directory / ".compat-stamp"
-    if stamp.is_file() and stamp.read_text() == key:
-        return directory
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(parents=True)
-    make(directory)
-    stamp.write_text(key)
+    with exclusive(directory):
+        if not stamp.is_file() or stamp.read_text() != key:
+            shutil.rmtree(directory, ignore_errors=True)
+            directory.mkdir()
+            make(directory)
+            stamp.write_text(key)
     return directory
 
 
@@ -165,7 +180,9 @@ def maven_libraries(name, pom, *options):
 
     def download(directory):
         note(f"mvn: {name} (java: {java})")
-        run([maven, "-B", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={directory}/lib", *options])
+        # Maven 3.8 does not lock its repository. compat/java/build.sh takes the same lock.
+        with exclusive(CACHE / "maven"):
+            run([maven, "-B", "-q", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={directory}/lib", *options])
 
     return once(WORK / name, pom.read_text(), download)
 
@@ -183,7 +200,10 @@ def build_c_client(sources, program):
     if not has_debian_package("libzookeeper-mt-dev"):
         apt_get("libzookeeper-mt-dev", "libc6-dev")
     flags = ["-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-DTHREADED"]
-    run([compiler, *flags, *sources, "-o", program, "-lzookeeper_mt", "-lpthread"])
+    # Another suite may be starting the program.
+    with exclusive(Path(program)):
+        run([compiler, *flags, *sources, "-o", f"{program}.new", "-lzookeeper_mt", "-lpthread"])
+        os.replace(f"{program}.new", program)
 
 
 def python_environment(name, requirements):

@@ -68,9 +68,11 @@ def node(program: str) -> list[str]:
 
 
 def go(program: str, *arguments: str) -> list[str]:
-    # The module of the suite `go` locks the version.
-    toolchain.run([toolchain.tool("go"), "build", "-o", WORK / f"go-{program}", PROGRAMS / f"{program}.go"], cwd=toolchain.COMPAT / "go")
-    return [str(WORK / f"go-{program}"), *arguments]
+    built = WORK / f"go-{program}"
+    with toolchain.exclusive(built):
+        # The module of the suite `go` locks the version.
+        toolchain.run([toolchain.tool("go"), "build", "-o", built, PROGRAMS / f"{program}.go"], cwd=toolchain.COMPAT / "go")
+    return [str(built), *arguments]
 
 
 def c(program: str) -> list[str]:

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use ostler_cli::{Progress, terminal};
+use ostler_types::quorum::Quorum;
 
 use super::summary::{Summary, command_line};
 use crate::check::{HostReport, Severity, compare};
@@ -176,7 +177,7 @@ impl Operator {
                 host.findings.iter().any(|&(severity, _)| severity == Severity::Risk)
                     || host.record.as_ref().is_none_or(|record| record.allows(Goal::Cut) && !host.is_guarded)
             };
-            let has_majority = 2 * reports.iter().filter(|host| has_failed(host)).count() < reports.len();
+            let has_majority = Quorum::holds(reports.iter(), |host| !has_failed(host));
             let limit = |host| if has_majority && !has_failed(host) { STEP_TIMEOUT } else { PATIENCE };
             let cause = transient(reports, None).map(|text| format!("; {text}")).unwrap_or_default();
             reports.iter().filter(|host| waited < limit(host)).find_map(|host| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ostler_types::quorum::Quorum;
 use ostler_types::time::MonoTime;
 
 use super::{Goal, Host, HostId, Machine, Phase, Progress, Record, Restart, State, TIMEOUT, is_current};
@@ -39,7 +40,7 @@ impl Machine {
         let current = self.records().filter(|other| other.generation == self.newest_generation());
         let serving: Vec<&Record> =
             current.filter(|other| matches!(other.state(), State::Trial | State::Done)).collect();
-        if 2 * serving.len() <= self.others.len() + 1 {
+        if !Quorum::of(self.others.len() + 1).is_met_by(serving.len()) {
             return Ok(());
         }
         let done = serving.iter().copied().find(|other| other.state() == State::Done);

@@ -85,6 +85,7 @@ impl Servers {
         let is_idle = |server: &&Server| server.health == Health::NotServing || is_gone(server);
         let is_voter = |server: &&Server| server.details.is_none_or(|details| details.is_voter);
         let idle: BTreeSet<_> = members().filter(is_idle).filter(is_voter).map(Server::id).collect();
-        idle.len() < newest.voters().div_ceil(2) && members().all(|server| server.health != Health::Serving)
+        Quorum::of(newest.voters()).is_met_without(idle.len())
+            && members().all(|server| server.health != Health::Serving)
     }
 }

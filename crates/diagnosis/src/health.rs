@@ -133,6 +133,17 @@ pub fn no_quorum(unreachable: &[i64]) -> String {
     format!("{NO_QUORUM} {servers} {names}; start {them} stopped, or check the network")
 }
 
+impl Service {
+    /// Whether the server only waits for other voters. `srvr` reports that only as the text of [`no_quorum`].
+    fn lacks_quorum(&self) -> bool {
+        match self {
+            Service::ReadOnly => true,
+            Service::No { reason: Some(reason) } => reason.starts_with(NO_QUORUM),
+            _ => false,
+        }
+    }
+}
+
 /// Returns the leader's note for when many clients have stopped sending heartbeats.
 pub fn about_to_expire(sessions: usize) -> String {
     format!(

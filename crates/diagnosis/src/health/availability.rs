@@ -1,6 +1,6 @@
 //! Describes the servers that are not serving. One outage is one problem, however many servers it affects.
 
-use super::{Level, NO_QUORUM, Problem, Scope, Server, Service, leaderless, named, sentence, subject};
+use super::{Level, Problem, Scope, Server, Service, leaderless, named, sentence, subject};
 use crate::survival::{Fault, Survival};
 
 /// Returns the availability problems of several servers. `me` names the host or server that queried them.
@@ -93,7 +93,7 @@ fn subset(servers: &[Server], me: &str) -> Option<Problem> {
         _ => (Level::Warning, format!("{up} of these {all} servers are serving.")),
     };
     // The ensemble may have more servers, so only a server's own report shows that it lacks a quorum.
-    let cause_is_elsewhere = select(&out, is_waiting).iter().all(|server| lacks_quorum(server));
+    let cause_is_elsewhere = select(&out, is_waiting).iter().all(|server| server.service.lacks_quorum());
     let mut remedy = remedy(&out, cause_is_elsewhere && out.iter().any(|server| is_silent(server)), me);
     // The membership can be read only from a server that is serving.
     if up > 0 {
@@ -117,10 +117,6 @@ fn reason(server: &Server) -> Option<&str> {
     }
 }
 
-fn lacks_quorum(server: &Server) -> bool {
-    server.service == Service::ReadOnly || reason(server).is_some_and(|reason| reason.starts_with(NO_QUORUM))
-}
-
 /// Returns the advice for each kind of server in `out`. `cause_is_elsewhere` is set if the running servers among them
 /// only wait for the others.
 fn remedy(out: &[&Server], cause_is_elsewhere: bool, me: &str) -> String {
@@ -134,7 +130,8 @@ fn remedy(out: &[&Server], cause_is_elsewhere: bool, me: &str) -> String {
         ));
     }
     let only_waits = |server: &Server| {
-        is_waiting(server) && (reason(server).is_none() || cause_is_elsewhere && lacks_quorum(server))
+        is_waiting(server)
+            && (reason(server).is_none() || cause_is_elsewhere && server.service.lacks_quorum())
     };
     let waiting = select(out, only_waits);
     if !waiting.is_empty() {

@@ -457,7 +457,8 @@ impl Replica {
 
     /// Whether any frontend has not taken the results that were waiting for it at the previous call.
     pub(crate) fn has_unread_results(&self) -> bool {
-        self.outbox.inboxes().iter().filter(|inbox| inbox.is_unread()).count() > 0
+        // Every inbox must be polled.
+        self.outbox.inboxes().iter().filter(|inbox| inbox.poll_unread()).count() > 0
     }
 
     pub(crate) fn has_new_commands(&self) -> bool {

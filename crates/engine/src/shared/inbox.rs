@@ -102,7 +102,7 @@ pub struct Publication {
 #[derive(Debug, Default)]
 pub struct Inbox {
     waiting: AtomicBool,
-    /// Whether the waiting publications were already there at the last [check](Self::is_unread).
+    /// Whether the waiting publications were already there at the last [check](Self::poll_unread).
     is_checked: AtomicBool,
     watching: AtomicBool,
     queue: Mutex<VecDeque<Publication>>,
@@ -137,7 +137,7 @@ impl Inbox {
     }
 
     /// Whether the publications that were pending at the previous call still are.
-    pub(crate) fn is_unread(&self) -> bool {
+    pub(crate) fn poll_unread(&self) -> bool {
         let _queue = self.queue.lock();
         self.is_checked.swap(self.is_waiting(), Ordering::Relaxed)
     }

@@ -21,6 +21,7 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn new(inboxes: Vec<Arc<Inbox>>) -> Outbox {
+        assert!(u16::try_from(inboxes.len()).is_ok(), "every inbox has a frontend id");
         let queued = inboxes.iter().map(|_| Vec::new()).collect();
         Outbox { inboxes: inboxes.into(), queued, to_wake: Vec::new() }
     }
@@ -52,7 +53,7 @@ impl Outbox {
         }
     }
 
-    /// Moves the items to the inboxes. The borrowed state proves that the lock is held.
+    /// Moves the items to the inboxes. The caller must hold the state's lock.
     pub(super) fn publish(&mut self, state: &State) {
         for (frontend, (inbox, items)) in self.inboxes.iter().zip(&mut self.queued).enumerate() {
             if !items.is_empty() {

@@ -159,6 +159,15 @@ fn parts_of_the_core_never_name_it_and_form_no_import_cycle() {
 }
 
 #[test]
+fn the_cursor_and_the_outbox_never_name_their_owners() {
+    let modules = modules_of("engine");
+    for part in ["cursor", "outbox"] {
+        let (_, text) = modules.iter().find(|(path, _)| path[..] == ["replica", part]).unwrap();
+        assert!(!has_word(text, "Core") && !has_word(text, "Replica"), "pass `{part}` what it needs");
+    }
+}
+
+#[test]
 fn import_cycles_are_detected() {
     for (code_of_b, is_cycle) in [
         ("use crate::c::C;", false),

@@ -108,3 +108,13 @@ fn a_new_disk_replaces_only_one_that_has_been_absent_for_five_seconds() {
         ["5 BeginReplace", "5 Remove 3", "5 AddLearner 30", "5 AddVoter 30", "5 FinishReconfig"]
     );
 }
+
+#[test]
+fn the_next_step_waits_until_the_previous_one_is_applied_or_times_out() {
+    for (applied, waits_ms) in [(8, 0), (7, 2_000)] {
+        let mut reconfiguration = Reconfiguration::new(START);
+        reconfiguration.proposed(LogIndex(7), START);
+        let due = (0..5_000).find(|&ms| reconfiguration.take_due(LogIndex(applied), START + Millis(ms)));
+        assert_eq!(due, Some(waits_ms));
+    }
+}

@@ -589,6 +589,23 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn an_outdated_announcement_does_not_remove_the_host_in_the_file() {
+        let ((one, _two), ports) = (ostler_peers::testing::pair(), Ports::reserve(2).unwrap());
+        let [listed, stored, third] =
+            [(2, 0), (1, 0), (1, 1)].map(|(host, port)| format!("127.0.0.{host}:{}", ports[port]));
+        let lines = |second: &str| {
+            [&one.peers.addresses()[0].to_string(), second, &third].map(|address| format!("{address}:9"))
+        };
+        let policy = PeerPolicy { has_reconfig: true, ..PeerPolicy::default() };
+        let address_book = PeerAddressBook::new(config_of(1, &lines(&listed))).with_policy(policy);
+        address_book.met(&hello(2, &format!("server.3={third}:9,self={listed}:9,version=0")));
+        assert_eq!(address_book.published.lock().announced.len(), 1);
+        address_book.set_state(state_with(&lines(&stored), 3));
+        address_book.update_peers(&one.peers);
+        assert_eq!(shown(&address_book.published.lock().targets)[0], format!("2 {stored} {listed}"));
+    }
+
+    #[test]
     fn an_announced_server_is_dialed_until_it_exits_or_is_removed() {
         let (one, _two) = ostler_peers::testing::pair();
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());

@@ -85,6 +85,8 @@ def write_copy(copy: Path, files: dict[str, bytes]) -> None:
         if not path.exists() or path.read_bytes() != content:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
+            if content.startswith(b"#!/"):
+                path.chmod(0o755)
 
 
 def characters(lines: list[str], span: dict[str, Any]) -> tuple[int, int]:

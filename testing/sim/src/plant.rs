@@ -122,7 +122,7 @@ const fn bug_alone(plant: Plant, promise: Promise, scenario: Scenario) -> Bug {
     Bug { servers: 1, ..bug(plant, promise, scenario) }
 }
 
-/// Every bug that must be found.
+/// Every bug that random runs must find.
 pub const BUGS: &[Bug] = &[
     bug_alone(Plant::AnsweredBeforeDurable, Promise::Acknowledged, Scenario::CrashyDisks),
     bug(Plant::VoteBeforeDurable, Promise::Votes, Scenario::Chaos),
@@ -162,7 +162,6 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::EphemeralLeft), Promise::Ephemerals, Scenario::Chaos),
     bug(Plant::Inside(Planted::SequenceFromChildren), Promise::Sequential, Scenario::Chaos),
     bug(Plant::Inside(Planted::WrongCause), Promise::SessionEnds, Scenario::Chaos),
-    bug(Plant::Inside(Planted::FindingIgnored), Promise::Diagnosis, Scenario::Chaos),
     bug(Plant::Inside(Planted::SilenceOverlooked), Promise::Diagnosis, Scenario::Chaos),
     bug(Plant::Inside(Planted::ConnectedReplaced), Promise::SessionEnds, Scenario::Churn),
     bug_alone(Plant::Inside(Planted::NoStallCredit), Promise::Expiry, Scenario::PausesAndSkew),

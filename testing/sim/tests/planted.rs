@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use ostler_sim::script::{self, seconds};
 use ostler_sim::{
-    BUGS, Bug, FEW_LINES, Options, Plant, Promise, RARE, Scenario, Search, kind_of, run, shrink,
+    BUGS, Bug, FEW_LINES, Options, Plant, Planted, Plants, Promise, RARE, Scenario, Search, kind_of, run,
+    shrink,
 };
 
 /// Number of seeds to try per bug, starting at the recorded one.
@@ -59,6 +61,22 @@ fn bugs_in_the_product_are_found_1() {
 #[ignore = "needs the patched build: testing/sim/planted/run"]
 fn bugs_in_the_product_are_found_2() {
     are_found(Plant::is_patch, 1);
+}
+
+/// Fewer than one random run in 200 has this order of faults. Without the bug, the same is a test in `scripts/causes.rs`.
+#[test]
+#[ignore = "needs the patched build: testing/sim/planted/run"]
+#[should_panic(expected = "its true causes are [ClientGone]")]
+fn blaming_a_server_that_failed_after_its_client_is_found() {
+    Plants::of(Planted::FindingIgnored).enable();
+    script::run(3, |run| {
+        let server = run.followers()[0];
+        let session = run.open(&[server], seconds(9));
+        run.disconnect(session, seconds(30));
+        run.wait(seconds(4));
+        run.kill(server);
+        run.time_until_expiry(session);
+    });
 }
 
 #[test]

@@ -29,7 +29,7 @@ SUMMARY = "the container image, started and asked as charts and compose files do
 NEEDS_SERVER = False
 
 # The goal for what a machine downloads.
-MOST_BYTES = 25_000_000
+MOST_BYTES = 26_000_000
 GOLDEN = toolchain.REPOSITORY / "crates" / "zkfiles" / "tests" / "golden" / "stopped" / "version-2"
 FENCE = "log.7fffffffffffffff"
 

@@ -1,5 +1,6 @@
 """The server under test, or an ensemble of them: one configuration file, two programs that read it."""
 
+import errno
 import functools
 import os
 import random
@@ -66,8 +67,9 @@ def free_ports(count=1):
                 held.append(listener)
                 listener.bind(("127.0.0.1", port))
             return list(range(base, base + count))
-        except OSError:
-            continue
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
         finally:
             for listener in held:
                 listener.close()

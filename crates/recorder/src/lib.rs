@@ -366,6 +366,11 @@ impl Recorder {
         }
     }
 
+    /// Whether this connection is recorded, and has ended.
+    pub fn has_closed(&self, session: SessionId, generation: Generation) -> bool {
+        self.records.lock().connection(session, generation).is_some_and(|connection| connection.end != 0)
+    }
+
     /// Returns the evidence about a connection, if it is recorded.
     pub fn evidence(&self, session: SessionId, generation: Generation) -> Option<Evidence> {
         let records = &mut *self.records.lock();

@@ -496,11 +496,8 @@ impl Worker {
                 if count < scratch.len() && !socket.read_closed {
                     // A short read of a stream socket has emptied it.
                     socket.readable = false;
-                } else if socket.read_closed && self.frontend.is_connecting(id) {
-                    // The next read would come after the frontend has passed the handshake on.
-                    self.drop_connection(id, ConnectionEnd::PeerClosed, now);
                 } else {
-                    self.unfinished.push(id);
+                    self.read_again(id, now);
                 }
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
@@ -508,6 +505,17 @@ impl Worker {
             Err(_) => self.drop_connection(id, ConnectionEnd::SocketError, now),
         }
         now
+    }
+
+    /// Queues a socket that has more input or an unread EOF. A handshake whose client has gone is dropped instead, because the next
+    /// read would come after the frontend has passed it on.
+    fn read_again(&mut self, id: ConnId, now: MonoTime) {
+        match &self.sockets[id.0 as usize] {
+            Some(socket) if socket.read_closed && self.frontend.is_connecting(id) => {
+                self.drop_connection(id, ConnectionEnd::PeerClosed, now)
+            }
+            _ => self.unfinished.push(id),
+        }
     }
 
     /// Performs the frontend's effects. Effects produced meanwhile wait for the next iteration, so that a client that

@@ -44,6 +44,11 @@ impl Assessment {
         Assessment { next_scan: MonoTime::MAX, interrupted: BTreeMap::new() }
     }
 
+    /// Forgets an interrupted handshake that will not be committed.
+    pub(super) fn forget(&mut self, connection: ConnToken) {
+        self.interrupted.remove(&connection.serial);
+    }
+
     /// Schedules a scan for a session that was just established.
     pub(in crate::frontend) fn watch(&mut self, timeout_ms: u32, now: MonoTime) {
         self.next_scan = self.next_scan.min(now + Millis::from(timeout_ms) / 2);

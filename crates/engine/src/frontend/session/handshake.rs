@@ -284,12 +284,12 @@ impl Frontend {
         let mut handshakes = std::mem::take(&mut self.handshakes);
         handshakes.retain(|handshake| match handshake {
             &Handshake::Attach { connection, session, seen, .. } => {
-                self.connections.by_token(connection).is_some()
-                    || self
-                        .settings
-                        .recorder
-                        .evidence(session, seen)
-                        .is_some_and(|evidence| evidence.end != 0)
+                let is_wanted = self.connections.by_token(connection).is_some()
+                    || self.settings.recorder.has_closed(session, seen);
+                if !is_wanted {
+                    self.assessment.forget(connection);
+                }
+                is_wanted
             }
             Handshake::Create { .. } => true,
         });

@@ -68,9 +68,9 @@ impl Worker {
                 self.drop_connection(id, ConnectionEnd::PeerClosed, now);
                 return now;
             }
-            Ok(ReadOutcome::Part) => self.unfinished.push(id),
+            Ok(ReadOutcome::Part) => self.read_again(id, now),
             // No further edge will signal EOF.
-            Ok(ReadOutcome::All) if socket.read_closed => self.unfinished.push(id),
+            Ok(ReadOutcome::All) if socket.read_closed => self.read_again(id, now),
             Ok(ReadOutcome::All | ReadOutcome::Nothing) => socket.readable = false,
             Err(failure) => {
                 // Try to send the alert.

@@ -109,7 +109,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
             {
                 return print_bytes(format!("{addresses:#}\n").as_bytes());
             }
-            eprintln!("ostler: {error}");
+            logging::print_fatal(&error.to_string());
             return Exit::Usage;
         }
     };
@@ -126,7 +126,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
         }
     }
     if let Err(error) = options.log.start() {
-        eprintln!("ostler: {error}");
+        logging::print_fatal(&error.to_string());
         return Exit::Failure;
     }
     if let Err(error) = ostler_server::log_state_on_quit() {
@@ -154,16 +154,18 @@ fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOp
     service_manager::set_status("beside ZooKeeper; see `ostler move status`".to_owned());
     let ended = ostler_move::serve(loaded, Path::new(file), overrides(options));
     logging::finish();
-    ended.inspect_err(|error| eprintln!("ostler: {error}")).map_or(Exit::Failure, |()| Exit::Success)
+    ended
+        .inspect_err(|error| logging::print_fatal(&error.to_string()))
+        .map_or(Exit::Failure, |()| Exit::Success)
 }
 
 fn run_server(loaded: Loaded) -> Exit {
     if let Err(error) = ostler_move::check_take_over(&loaded) {
-        eprintln!("ostler: {error}");
+        logging::print_fatal(&error.to_string());
         return Exit::Usage;
     }
     if let Err(error) = ostler_move::check_no_move_is_open(&loaded.config) {
-        eprintln!("ostler: {error}");
+        logging::print_fatal(&error.to_string());
         return Exit::DataUnusable;
     }
     config::generated_copy::retire(&loaded.config);
@@ -173,7 +175,7 @@ fn run_server(loaded: Loaded) -> Exit {
         Ok(()) => Exit::Success,
         Err(error) => {
             let remedy = error.remedy().map(|remedy| format!(". Remedy: {remedy}"));
-            eprintln!("ostler: {error}{}", remedy.unwrap_or_default());
+            logging::print_fatal(&format!("{error}{}", remedy.unwrap_or_default()));
             match error {
                 StartError::Recovery(_) => Exit::DataUnusable,
                 // A file referenced by the configuration is invalid.

@@ -3,6 +3,7 @@
 //! A dedicated thread writes the log, so that a slow reader does not block the server. When its queue is full, lines
 //! are dropped and their number is logged.
 
+mod journal;
 mod targets;
 
 use std::fmt;
@@ -19,6 +20,8 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt as lines};
+
+pub use self::journal::print_fatal;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -109,6 +112,7 @@ pub fn start(format: LogFormat, levels: &LogLevels) -> Result<(), AlreadyLogging
         .thread_name("ostler-logging")
         .finish(Output { to: io::stderr(), format, reported: 0 });
     let counter = writer.error_counter();
+    let writer = journal::Prioritized::new(writer);
     let layer: Box<dyn Layer<Registry> + Send + Sync> = match format {
         LogFormat::Text => Box::new(
             lines::layer()

@@ -587,8 +587,14 @@ impl Metrics {
             ("quota_count_usage_per_namespace", "Znodes charged to the quotas below a top-level znode"),
             ("quota_bytes_usage_per_namespace", "Bytes charged to the quotas below a top-level znode"),
         ];
-        let errors =
-            self.sources.core.counts().quota_errors.into_iter().filter(|(top, _)| !omitted.contains(top));
+        let mut errors = self.sources.core.counts().quota_errors;
+        let reader = self.sources.state.within(Duration::ZERO);
+        let is_deleted =
+            |top: &str| reader.read().is_some_and(|state| state.lookup(&format!("/{top}")).is_none());
+        for (top, _) in errors.extract_if(.., |top, _| !top.is_empty() && is_deleted(top)) {
+            self.sources.core.forget_quota_errors(&top);
+        }
+        let errors = errors.into_iter().filter(|(top, _)| !omitted.contains(top));
         let errors = Metric {
             name: "quota_exceeded_error_per_namespace",
             help: "Writes of this server's clients refused by quotas below a top-level znode",

@@ -94,6 +94,10 @@ impl CoreStats {
         }
     }
 
+    pub fn forget_quota_errors(&self, top: &str) {
+        self.counts.lock().quota_errors.remove(top);
+    }
+
     pub fn counts(&self) -> Counts {
         self.counts.lock().clone()
     }

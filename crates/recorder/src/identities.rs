@@ -28,6 +28,8 @@ impl IdentityTable {
             // Drop the password hash that follows the user name.
             "digest" => format!("digest:{}", sanitize(id.id.split(':').next().unwrap_or_default())),
             "sasl" => format!("sasl:{}", sanitize(&id.id)),
+            // An authority has chosen the subject, and it often has spaces.
+            "x509" => format!("x509:{}", id.id.replace(char::is_control, "?")),
             scheme => scheme.to_owned(),
         });
         let text = shown.collect::<Vec<_>>().join(" ");

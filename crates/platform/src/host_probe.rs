@@ -45,6 +45,8 @@ struct Samples {
     backlog_from: Option<u64>,
     /// Set if the previous sample found no backlog.
     is_idle: bool,
+    /// Set if a segment has overtaken one that is lost, as on a path that drops large packets.
+    has_gap: bool,
 }
 
 impl HostProbe {
@@ -116,6 +118,7 @@ impl HostProbe {
             return false;
         };
         let elapsed = now.since(self.started);
+        self.samples.has_gap |= contact.has_gap;
         match self.closed {
             None => self.samples.add(contact, elapsed),
             Some(closed) => self.samples.add_closed(contact, elapsed, now.since(closed)),
@@ -165,6 +168,9 @@ impl Samples {
     }
 
     fn host_answers(self) -> Option<bool> {
+        if self.has_gap {
+            return Some(false);
+        }
         // When a link returns, the host answers long before its TCP retransmits the heartbeat.
         (self.has_answered != self.was_unreachable && !self.has_transfer).then_some(self.has_answered)
     }
@@ -209,7 +215,14 @@ mod tests {
             for (count, &(unanswered, ack_ms)) in (0..).zip(contacts) {
                 let since_data = if has_data { Millis(100) } else { Millis::MAX };
                 samples.add(
-                    Contact { unanswered, since_ack: Millis(ack_ms), since_data, acked: 0, queued: 0 },
+                    Contact {
+                        unanswered,
+                        since_ack: Millis(ack_ms),
+                        since_data,
+                        acked: 0,
+                        queued: 0,
+                        has_gap: false,
+                    },
                     ROUND_TRIP + INTERVAL * count,
                 );
             }
@@ -232,7 +245,14 @@ mod tests {
             for &(acked, queued) in sizes {
                 let (acked, queued) = (acked << 10, queued << 10);
                 samples.add(
-                    Contact { unanswered: 0, since_ack: Millis(9), since_data: Millis::MAX, acked, queued },
+                    Contact {
+                        unanswered: 0,
+                        since_ack: Millis(9),
+                        since_data: Millis::MAX,
+                        acked,
+                        queued,
+                        has_gap: false,
+                    },
                     INTERVAL,
                 );
             }
@@ -241,8 +261,14 @@ mod tests {
     }
 
     const CLOSED: MonoTime = MonoTime(10_000);
-    const QUIET: Contact =
-        Contact { unanswered: 0, since_ack: Millis(9_000), since_data: Millis(9_000), acked: 0, queued: 0 };
+    const QUIET: Contact = Contact {
+        unanswered: 0,
+        since_ack: Millis(9_000),
+        since_data: Millis(9_000),
+        acked: 0,
+        queued: 0,
+        has_gap: false,
+    };
 
     fn closed_after(contact: Contact) -> HostProbe {
         let mut probe = HostProbe::new(MonoTime::ZERO, MonoTime(5_000));
@@ -303,6 +329,15 @@ mod tests {
                 contact.unanswered == 0 && contact.since_ack.max(contact.since_data) < Millis(100_000),
                 "{contact:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_host_that_answers_is_not_paused_if_some_of_its_data_is_lost() {
+        for has_gap in [false, true] {
+            let mut probe = closed_after(QUIET);
+            probe.add(Some(Contact { has_gap, since_ack: Millis(1), ..QUIET }), CLOSED + AFTER_CLOSE[0]);
+            assert_eq!(probe.host_answers(), Some(!has_gap));
         }
     }
 }

@@ -46,6 +46,8 @@ pub(crate) struct Contact {
     /// Bytes that the peer has acknowledged, and that it has not yet.
     pub(crate) acked: u64,
     pub(crate) queued: u32,
+    /// Whether received data waits for an earlier segment.
+    pub(crate) has_gap: bool,
 }
 
 /// Returns the sockets that are in one of `states`.

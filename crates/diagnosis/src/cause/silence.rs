@@ -9,12 +9,12 @@ pub(super) fn verdict(process: &str, host_answers: Option<bool>) -> String {
             "Its host still answered, so the {process} process was paused or blocked: garbage collection, CPU starvation, a stop \
              signal, or a callback blocking its thread. Check the {process}'s log and CPU limit at that time. A load balancer or \
              sidecar that terminates TCP answers too, and would hide a network fault behind it. A fault that ended just \
-             before the expiry also looks like a pause."
+             before the expiry also looks like a pause, as may a path that drops only large packets."
         ),
         Some(false) => format!(
-            "Its host did not answer either, so the host or the network path was unreachable: a failed host or link, a suspended \
-             virtual machine, or a firewall or NAT that drops the connection's packets. Check the {process}'s host and the network \
-             at that time."
+            "Its host did not answer either, or only some of its packets arrived, so the host or the network path was unreachable: a \
+             failed host or link, a suspended virtual machine, a firewall or NAT that drops the connection's packets, or a link that \
+             drops large ones (MTU). Check the {process}'s host and the network at that time."
         ),
         None => format!(
             "The evidence does not decide whether the {process} process was paused (garbage collection, CPU starvation, a callback \

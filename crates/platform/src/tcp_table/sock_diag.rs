@@ -17,7 +17,8 @@ const HEADER_BYTES: usize = 16;
 const REQUEST_BYTES: usize = 56;
 const MESSAGE_BYTES: usize = 72;
 const ATTRIBUTE_BYTES: usize = 4;
-/// The offset of `idiag_wqueue`.
+/// The offsets of `idiag_rqueue` and `idiag_wqueue`.
+const RQUEUE_AT: usize = 56;
 const WQUEUE_AT: usize = 60;
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
@@ -26,6 +27,9 @@ const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const LOOKUP: u16 = 0x1;
 const DUMP: u16 = 0x301;
 const IPPROTO_TCP: u8 = 6;
+/// The attribute that begins with the memory of the received data, and the bit that requests it.
+const INET_DIAG_MEMINFO: u16 = 1;
+const WITH_MEMINFO: u8 = 1 << (INET_DIAG_MEMINFO - 1);
 /// The attribute with `tcp_info`, the bit that requests it, and the offsets of fields in it.
 const INET_DIAG_INFO: u16 = 2;
 const WITH_INFO: u8 = 1 << (INET_DIAG_INFO - 1);
@@ -71,7 +75,11 @@ pub(crate) fn contact(local: SocketAddr, remote: SocketAddr) -> io::Result<Conta
     }
     id.extend(interface.to_ne_bytes().into_iter().chain([0xff; 8]));
     let (netlink, mut buffer) = (open()?, [0; 2 << 10]);
-    send(&netlink, &request(LOOKUP, family, &[TcpState::Established], WITH_INFO, &id), SendFlags::empty())?;
+    send(
+        &netlink,
+        &request(LOOKUP, family, &[TcpState::Established], WITH_INFO | WITH_MEMINFO, &id),
+        SendFlags::empty(),
+    )?;
     // The kernel has queued its response during the send.
     let (len, _) = recv(&netlink, &mut buffer[..], RecvFlags::DONTWAIT)?;
     let parse = |response: &[u8]| {
@@ -79,7 +87,7 @@ pub(crate) fn contact(local: SocketAddr, remote: SocketAddr) -> io::Result<Conta
         // Without that connection, the response is an error or the listener.
         let is_found = u16::from_ne_bytes(field(response, 4)?) == SOCK_DIAG_BY_FAMILY
             && socket(message)?.remote.port() == remote.port();
-        let info = tcp_info(message).filter(|_| is_found)?;
+        let info = attribute(message, INET_DIAG_INFO).filter(|_| is_found)?;
         let since = |at| field(info, at).map(|ms| Millis::from(u32::from_ne_bytes(ms)));
         Some(Contact {
             unanswered: *info.get(RETRANSMITS_AT)?.max(info.get(PROBES_AT)?),
@@ -87,6 +95,11 @@ pub(crate) fn contact(local: SocketAddr, remote: SocketAddr) -> io::Result<Conta
             since_data: since(LAST_DATA_RECV_AT)?,
             acked: u64::from_ne_bytes(field(info, BYTES_ACKED_AT)?),
             queued: u32::from_ne_bytes(field(message, WQUEUE_AT)?),
+            // The kernel holds data, but none that can be read.
+            has_gap: field(message, RQUEUE_AT)? == [0; 4]
+                && attribute(message, INET_DIAG_MEMINFO)
+                    .and_then(|memory| field(memory, 0))
+                    .is_some_and(|bytes| bytes != [0; 4]),
         })
     };
     parse(&buffer[..len]).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -164,9 +177,9 @@ fn socket(message: &[u8]) -> Option<TcpSocket> {
     })
 }
 
-fn tcp_info(message: &[u8]) -> Option<&[u8]> {
+fn attribute(message: &[u8], kind: u16) -> Option<&[u8]> {
     let mut attributes = message.get(MESSAGE_BYTES..)?;
-    while u16::from_ne_bytes(field(attributes, 2)?) != INET_DIAG_INFO {
+    while u16::from_ne_bytes(field(attributes, 2)?) != kind {
         let len = usize::from(u16::from_ne_bytes(field(attributes, 0)?)).max(ATTRIBUTE_BYTES);
         attributes = attributes.get(len.next_multiple_of(4)..)?;
     }
@@ -174,7 +187,7 @@ fn tcp_info(message: &[u8]) -> Option<&[u8]> {
 }
 
 fn connection(message: &[u8]) -> Option<Connection> {
-    let info = tcp_info(message)?;
+    let info = attribute(message, INET_DIAG_INFO)?;
     let count = |at| field(info, at).map(u64::from_ne_bytes);
     Some(Connection {
         socket: socket(message)?,

@@ -1,23 +1,13 @@
-//! Builds rustls configurations from settings.
+//! The settings from which configurations are loaded.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ServerConfig};
-
-use crate::certificate::{self, CertificateInfo};
-use crate::error::{TlsError, one_line};
-use crate::resumption;
-use crate::revoked::Revoked;
-use crate::secret::{Password, exposed};
+use crate::certificate::CertificateInfo;
+use crate::error::TlsError;
+use crate::secret::Password;
 use crate::store::StoreFile;
-use crate::suites;
-use crate::trust::Trust;
-use crate::verify::{ClientTrust, ClientVerifier, ServerVerifier};
 
 /// Whether clients need a certificate: ZooKeeper's `clientAuth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,89 +81,9 @@ pub struct Loaded<C> {
 }
 
 impl TlsSettings {
-    /// Reads the files and builds a server configuration. Session tickets are valid only for this configuration, so a
-    /// session that an earlier one admitted, perhaps with a since-revoked certificate, is not resumed.
-    pub fn server(&self) -> Result<Loaded<ServerConfig>, TlsError> {
-        let mut warnings = Vec::new();
-        let Some(key_store) = &self.key_store else {
-            return Err(TlsError::Setting("a server with TLS needs a key store, and none is set".to_owned()));
-        };
-        let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
-        let builder = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&suites::protocols(&self.protocols, &mut warnings)?)
-            .map_err(no_suite)?;
-        let builder = match self.client_auth {
-            ClientAuth::None => builder.with_no_client_auth(),
-            asked => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
-                trust: self.trust(&provider, &mut warnings)?,
-                required: asked == ClientAuth::Need,
-            })),
-        };
-        let (key, certificate, ends) = own_key(key_store, &mut warnings)?;
-        // A resolver, since `with_single_cert` refuses certificates of version 1.
-        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        resumption::enable(&mut config, ends)?;
-        Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
-    }
-
-    /// Reads the files and builds a client configuration.
-    pub fn client(&self) -> Result<Loaded<ClientConfig>, TlsError> {
-        let mut warnings = Vec::new();
-        let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
-        let verifier = ServerVerifier {
-            trust: self.trust(&provider, &mut warnings)?,
-            check_name: self.verify_server_name,
-        };
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&suites::protocols(&self.protocols, &mut warnings)?)
-            .map_err(no_suite)?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let Some(key_store) = &self.key_store else {
-            return Ok(Loaded {
-                config: Arc::new(builder.with_no_client_auth()),
-                certificate: None,
-                ends: None,
-                warnings,
-            });
-        };
-        let (key, certificate, ends) = own_key(key_store, &mut warnings)?;
-        let config = builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
-    }
-
-    /// Reads the trust store and the revocation lists, to verify certificates that clients presented on another port.
-    pub(crate) fn client_trust(&self) -> Result<Loaded<ClientTrust>, TlsError> {
-        let mut warnings = Vec::new();
-        let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
-        let config = Arc::new(ClientTrust(self.trust(&provider, &mut warnings)?));
-        Ok(Loaded { config, certificate: None, ends: None, warnings })
-    }
-
-    fn trust(&self, provider: &CryptoProvider, warnings: &mut Vec<String>) -> Result<Arc<Trust>, TlsError> {
-        let Some(store) = &self.trust_store else {
-            let missing = "peer certificates must be verified, but no trust store is set";
-            return Err(TlsError::Setting(missing.to_owned()));
-        };
-        let mut revoked = Revoked::default();
-        if let Some(path) = &self.revoked {
-            revoked = Revoked::read(path)?;
-            if let Some(due) = revoked.due.filter(|due| *due < SystemTime::now()) {
-                warnings.push(format!(
-                    "{}: the certificate revocation list is out of date: an update was due on {}",
-                    path.display(),
-                    certificate::day(due)
-                ));
-            }
-        }
-        if let Password::File(path) = &store.password {
-            warn_if_exposed(path, "the password of the trust store", warnings);
-        }
-        Ok(Arc::new(Trust::new(store.trusted()?, revoked, provider.signature_verification_algorithms)))
-    }
-
     /// Returns all files that the configuration is loaded from.
-    pub(crate) fn files(&self) -> Vec<PathBuf> {
+    #[doc(hidden)]
+    pub fn files(&self) -> Vec<PathBuf> {
         let mut files: Vec<PathBuf> = self.revoked.iter().cloned().collect();
         files.extend(self.key_store.as_ref().and_then(StoreFile::key_beside));
         for store in [&self.key_store, &self.trust_store].into_iter().flatten() {
@@ -184,39 +94,4 @@ impl TlsSettings {
         }
         files
     }
-}
-
-/// Maps the only error that rustls returns for a protocol selection.
-fn no_suite(_: rustls::Error) -> TlsError {
-    TlsError::Setting(
-        "none of the cipher suites set belongs to an enabled protocol; enable both, or set others".to_owned(),
-    )
-}
-
-fn own_key(
-    store: &StoreFile,
-    warnings: &mut Vec<String>,
-) -> Result<(CertifiedKey, CertificateInfo, SystemTime), TlsError> {
-    let (key, chain) = store.own_key()?;
-    let certificate = CertificateInfo::read(&chain[0]).map_err(rustls::Error::from)?;
-    let others = chain.iter().skip(1).filter_map(|certificate| CertificateInfo::read(certificate).ok());
-    let ends = others.map(|other| other.ends).fold(certificate.ends, SystemTime::min);
-    // `CertifiedKey::from_der` refuses certificates of version 1.
-    let key = CertifiedKey::new(chain, any_supported_type(&key)?);
-    if let Some(reason) = certificate.out_of_date(SystemTime::now()) {
-        warnings.push(format!(
-            "{}: the certificate of {} {reason}",
-            store.path.display(),
-            one_line(&certificate.subject)
-        ));
-    }
-    warn_if_exposed(store.key_beside().as_ref().unwrap_or(&store.path), "the private key", warnings);
-    if let Password::File(path) = &store.password {
-        warn_if_exposed(path, "the password of the private key", warnings);
-    }
-    Ok((key, certificate, ends))
-}
-
-fn warn_if_exposed(file: &Path, what: &str, warnings: &mut Vec<String>) {
-    warnings.extend(exposed(file, what).map(|warning| format!("{}: {warning}", file.display())));
 }

@@ -18,7 +18,7 @@ pub enum Side {
 }
 
 impl Side {
-    fn peer(self) -> &'static str {
+    pub(crate) fn peer(self) -> &'static str {
         match self {
             Self::Server => "client",
             Self::Client => "server",

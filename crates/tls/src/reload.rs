@@ -5,6 +5,7 @@
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
+use std::path::PathBuf;
 
 use rustls::{ClientConfig, ServerConfig};
 
@@ -50,7 +51,7 @@ impl<C> Reloader<C> {
         settings: TlsSettings,
         load: fn(&TlsSettings) -> Result<Loaded<C>, TlsError>,
     ) -> Result<(Loaded<C>, Self), TlsError> {
-        let contents = contents(&settings);
+        let contents = hash_files(&settings.files());
         let loaded = load(&settings)?;
         Ok((loaded, Self { settings, load, last_loaded: contents, seen: contents }))
     }
@@ -59,7 +60,7 @@ impl<C> Reloader<C> {
     /// consecutive polls, so a partially written file is not reported as corrupt. On an error, log it and keep the old
     /// configuration. Each change yields at most one error.
     pub fn check(&mut self) -> Option<Result<Loaded<C>, TlsError>> {
-        let contents = contents(&self.settings);
+        let contents = hash_files(&self.settings.files());
         let settled = contents == self.seen;
         self.seen = contents;
         if !settled || contents == self.last_loaded {
@@ -70,11 +71,12 @@ impl<C> Reloader<C> {
     }
 }
 
-/// Hashes the contents of all files. An unreadable file is hashed as unreadable.
-fn contents(settings: &TlsSettings) -> u64 {
+/// Hashes the names and contents of files. A pipe is not opened, because that could block.
+#[doc(hidden)]
+pub fn hash_files(files: &[PathBuf]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for path in settings.files() {
-        read_file(&path).ok().hash(&mut hasher);
+    for path in files {
+        (path, path.is_file().then(|| read_file(path).ok())).hash(&mut hasher);
     }
     hasher.finish()
 }

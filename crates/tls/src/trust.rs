@@ -24,7 +24,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::x509::X509Version;
 
-use crate::certificate;
+use crate::certificate::{self, CertificateInfo};
 use crate::der::inside;
 use crate::revoked::Revoked;
 use crate::signature;
@@ -78,6 +78,26 @@ impl Trust {
             .verify_for_usage(algorithms, authorities, others, now, purpose, None, Some(&not_revoked))
             .map_err(refusal)?;
         check_names_are_comparable(&leaf, &path)
+    }
+
+    pub(crate) fn revokes(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.iter().any(|der| certificate::parse(der).is_ok_and(|it| self.revoked.contains(&it)))
+    }
+
+    /// Returns the trusted authority that has signed a certificate. If it was renewed with the same key, that is the one that ends last.
+    pub(crate) fn issuer_of(&self, der: &CertificateDer<'_>) -> Option<CertificateInfo> {
+        let issued = certificate::parse(der).ok()?;
+        let has_signed = |authority: X509Certificate<'_>| {
+            authority.subject().as_raw() == issued.issuer().as_raw()
+                && signature::check_certificate(
+                    &issued,
+                    &certificate::public_key(&authority),
+                    &self.algorithms,
+                )
+                .is_ok()
+        };
+        let issuers = self.certificates.iter().filter(|der| certificate::parse(der).is_ok_and(has_signed));
+        issuers.filter_map(|der| CertificateInfo::read(der).ok()).max_by_key(|authority| authority.ends)
     }
 
     /// Accepts a version 1 certificate signed directly by a trusted authority. Longer paths are left to `webpki`.

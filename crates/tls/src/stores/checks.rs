@@ -1,0 +1,75 @@
+//! Predicts the outcome of a handshake, with the checks that a handshake makes.
+
+use std::time::SystemTime;
+
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+use super::Stores;
+use crate::certificate::CertificateInfo;
+use crate::config::ClientAuth;
+use crate::explain::{Side, explain};
+use crate::names::{is_for_host, may_be_server};
+use crate::trust::Purpose;
+
+type Chain<'a> = &'a [CertificateDer<'a>];
+
+impl Stores {
+    /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
+    /// remedy after a semicolon. Host names are not checked.
+    pub fn refusal(&self, chain: Chain<'_>, side: Side) -> Option<String> {
+        let purpose = match side {
+            Side::Server if self.settings.client_auth == ClientAuth::None => return None,
+            Side::Server => Purpose::CLIENT,
+            Side::Client => Purpose::SERVER,
+        };
+        let trust = self.trust.as_ref()?;
+        let Some((own, others)) = chain.split_first() else { return Some("it is missing".to_owned()) };
+        let error = trust.check(own, others, purpose, UnixTime::now()).err()?;
+        let (text, whose) = (explain(&error, side, &self.trust_store()), format!("the {}'s", side.peer()));
+        Some(text.replace(&format!("{whose} certificate"), "it").replace(&format!("{whose} own"), "this one"))
+    }
+
+    pub fn revokes(&self, chain: Chain<'_>) -> bool {
+        self.trust.as_ref().is_some_and(|trust| trust.revokes(chain))
+    }
+
+    /// Describes the first certificate of a chain, and then the authorities that it depends on.
+    pub fn describe(&self, chain: Chain<'_>) -> Vec<CertificateInfo> {
+        let mut path = Vec::new();
+        for certificate in chain {
+            path.extend(CertificateInfo::read(certificate));
+            if let Some(authority) = self.trust.as_ref().and_then(|trust| trust.issuer_of(certificate)) {
+                path.extend((path.last() != Some(&authority)).then_some(authority));
+                break;
+            }
+        }
+        path
+    }
+
+    /// Returns a [refusal](Self::refusal) of the own certificate by a check that the `old` one passes, for peers whose trust stores
+    /// are unknown. They reach this server at one of `hosts`. If they are servers too, `is_mutual` is set.
+    pub fn regression(&self, old: &Stores, hosts: &[String], is_mutual: bool) -> Option<String> {
+        let (now, new_own, old_own) = (SystemTime::now(), self.own.as_ref()?, old.own.as_ref()?);
+        if old_own.ends < now || !is_mutual && self.chain() == old.chain() {
+            return None;
+        }
+        let faults = |stores: &Stores, certificate: &CertificateInfo| {
+            let chain = stores.chain();
+            // Clients may keep the old trust store.
+            let is_trusted_elsewhere = !is_mutual && old.refusal(chain, Side::Client).is_none();
+            [
+                certificate
+                    .out_of_date(now)
+                    .map(|reason| format!("it {reason}; renew it, or check the clock")),
+                (!may_be_server(&chain[0]))
+                    .then(|| "its extended key usage lacks server authentication; issue another".to_owned()),
+                stores.refusal(chain, Side::Client).filter(|_| !is_trusted_elsewhere),
+                stores.refusal(chain, Side::Server).filter(|_| is_mutual),
+                (!hosts.iter().any(|host| is_for_host(&chain[0], host)))
+                    .then(|| format!("it is not for {}; issue one for this host", hosts.join(" or "))),
+            ]
+        };
+        let mut both = faults(self, &new_own.certificate).into_iter().zip(faults(old, &old_own.certificate));
+        both.find_map(|(new, old)| new.filter(|_| old.is_none()))
+    }
+}

@@ -8,7 +8,7 @@ mod instructions;
 mod names;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +16,7 @@ use ostler_tls::TlsError;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-pub use args::{CheckArgs, CreateArgs, RenewArgs, TlsCommand};
+pub use args::{CheckArgs, CreateArgs, RenewArgs, RevokeArgs, TlsCommand};
 pub(crate) use instructions::quoted;
 pub use names::ServerNames;
 
@@ -66,6 +66,7 @@ pub fn run(command: &TlsCommand) -> ExitCode {
     let done = match command {
         TlsCommand::Create(args) => create(args).map(|()| true),
         TlsCommand::Renew(args) => renew(args).map(|()| true),
+        TlsCommand::Revoke(args) => revoke(args).map(|()| true),
         TlsCommand::Check(args) => check::run(args),
     };
     match done {
@@ -112,15 +113,7 @@ fn create(args: &CreateArgs) -> Result<()> {
 
 fn renew(args: &RenewArgs) -> Result<()> {
     let folder = CaDirectory::new(&args.dir)?;
-    let mut all = folder.sets(Role::Server)?;
-    all.extend(folder.sets(Role::Client)?);
-    if all.is_empty() {
-        return Err(CertificateError::Empty(args.dir.clone()));
-    }
-    if let Some(unknown) = args.names.iter().find(|name| all.iter().all(|set| set.name != **name)) {
-        let there = all.iter().map(|set| set.name.as_str()).collect::<Vec<_>>().join(", ");
-        return Err(CertificateError::Unknown { name: unknown.clone(), dir: args.dir.clone(), there });
-    }
+    let all = all_sets(&folder, &args.dir, &args.names)?;
     let due = SystemTime::now() + DAY * args.within;
     let is_due = |set: &CertificateSet| match args.names.is_empty() {
         true => args.all || set.info.ends <= due,
@@ -140,6 +133,40 @@ fn renew(args: &RenewArgs) -> Result<()> {
         true => format!("{}\n", report(&folder, &renewed, ends)),
         false => wrapped(&instructions::after_renew(&renewed, &others, args.within)),
     })
+}
+
+fn revoke(args: &RevokeArgs) -> Result<()> {
+    let folder = CaDirectory::new(&args.dir)?;
+    let mut sets = all_sets(&folder, &args.dir, &args.names)?;
+    sets.retain(|set| args.names.contains(&set.name));
+    let authority = folder.authority()?;
+    let file = folder.revoke(&authority, &sets)?;
+    if args.json {
+        let mut report = report(&folder, &sets, authority.issued().info()?.ends);
+        report["file"] = json!(file);
+        return print(&format!("{report}\n"));
+    }
+    let names: Vec<_> = sets.iter().map(|set| format!("{} {}", set.role.name(), set.name)).collect();
+    print(&wrapped(&format!(
+        "Revoked {}. Copy {} to every server, and name it in ostler.ssl.crlFile and ostler.ssl.quorum.crlFile. No restart is \
+         needed.\n`ostler tls renew NAME` issues a new key.\n",
+        names.join(", "),
+        file.display()
+    )))
+}
+
+/// Returns all servers and clients. Fails unless `names` are among them.
+fn all_sets(folder: &CaDirectory, dir: &Path, names: &[String]) -> Result<Vec<CertificateSet>> {
+    let mut all = folder.sets(Role::Server)?;
+    all.extend(folder.sets(Role::Client)?);
+    if all.is_empty() {
+        return Err(CertificateError::Empty(dir.to_owned()));
+    }
+    if let Some(unknown) = names.iter().find(|name| all.iter().all(|set| set.name != **name)) {
+        let there = all.iter().map(|set| set.name.as_str()).collect::<Vec<_>>().join(", ");
+        return Err(CertificateError::Unknown { name: unknown.clone(), dir: dir.to_owned(), there });
+    }
+    Ok(all)
 }
 
 /// Returns the validity period for new certificates, capped at the CA's expiry.

@@ -1,17 +1,20 @@
 //! A private certificate authority that issues server and client certificates.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
 };
 use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 
 use crate::certificate::{self, CertificateInfo};
 use crate::error::{Problem, TlsError};
+use crate::revoked::Revoked;
 use crate::secret::Secret;
 use crate::store::StoreFile;
 
@@ -92,6 +95,37 @@ impl Authority {
         let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(generation_error)?.der().clone();
         Ok(Issued { key: key.serialize_der(), certificate, authority: Some(self.certificate.clone()) })
+    }
+
+    /// Returns a revocation list in PEM with the certificates of these key stores, and those of an `earlier` list. It needs no update
+    /// while the authority is valid.
+    pub fn revoke(&self, key_stores: &[StoreFile], earlier: Option<&Path>) -> Result<String, TlsError> {
+        let mut serials: BTreeSet<_> =
+            earlier.map(Revoked::read).transpose()?.unwrap_or_default().serial_numbers().collect();
+        for store in key_stores {
+            serials.insert(
+                certificate::parse(&store.own_key()?.1[0])
+                    .map_err(rustls::Error::from)?
+                    .raw_serial()
+                    .to_vec(),
+            );
+        }
+        let now = OffsetDateTime::from(SystemTime::now() - CLOCK_SKEW);
+        let entry = |serial: Vec<u8>| RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: now,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: now,
+            next_update: self.issued().info()?.ends.into(),
+            crl_number: (serials.len() as u64).into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.into_iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Ok(pem("X509 CRL", list.signed_by(&self.issuer).map_err(generation_error)?.der()))
     }
 
     /// Returns a PEM trust store that contains only this authority.

@@ -67,6 +67,10 @@ impl Revoked {
         Ok(())
     }
 
+    pub(crate) fn serial_numbers(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.certificates.iter().map(|(_, serial)| serial.clone())
+    }
+
     pub(crate) fn contains(&self, certificate: &X509Certificate<'_>) -> bool {
         !self.certificates.is_empty()
             && self

@@ -24,6 +24,7 @@ pub enum TlsCommand {
     Create(CreateArgs),
     Check(CheckArgs),
     Renew(RenewArgs),
+    Revoke(RevokeArgs),
 }
 
 /// Create a certificate authority (CA) and certificates for servers and clients
@@ -92,6 +93,25 @@ pub struct RenewArgs {
     /// Validity of the new certificates in days
     #[arg(long, value_name = "DAYS", default_value = "365", value_parser = Unit::Days.within(1..=3650_u32))]
     pub days: u32,
+    /// Print a line of JSON instead of text
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Revoke the current certificates of servers or clients
+///
+/// Adds them to revoked.pem in the CA's directory. Servers that get this file close the connections with these certificates. Run
+/// this before `ostler tls renew`, which replaces the certificate.
+#[derive(Args, Clone, Debug)]
+pub struct RevokeArgs {
+    /// Directory names of the servers and clients
+    #[arg(value_name = "NAME", required = true)]
+    pub names: Vec<String>,
+
+    /// Directory for the CA and all certificates
+    #[arg(long, value_name = "DIR", default_value = "ostler-tls")]
+    pub dir: PathBuf,
+
     /// Print a line of JSON instead of text
     #[arg(long)]
     pub json: bool,

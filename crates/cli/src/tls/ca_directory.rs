@@ -30,6 +30,8 @@ pub(crate) const AUTHORITY: &str = "authority.pem";
 pub(crate) const KEYS: &str = "keys.pem";
 /// The CA certificate, in PEM.
 pub(crate) const TRUST: &str = "trust.pem";
+/// The revocation list.
+pub(crate) const REVOKED: &str = "revoked.pem";
 const JAVA_KEYS: &str = "keys.p12";
 const JAVA_TRUST: &str = "trust.p12";
 pub(crate) const JAVA_PASSWORD: &str = "password.txt";
@@ -144,6 +146,14 @@ impl CaDirectory {
         names.into_iter().map(|name| self.set(role, name)).collect()
     }
 
+    /// Adds certificates to the revocation list, and returns its path.
+    pub(crate) fn revoke(&self, authority: &Authority, sets: &[CertificateSet]) -> Result<PathBuf> {
+        let (file, stores) =
+            (self.dir.join(REVOKED), sets.iter().map(|set| StoreFile::new(set.dir.join(KEYS))));
+        let list = authority.revoke(&Vec::from_iter(stores), file.exists().then_some(&*file))?;
+        replace(&file, list.as_bytes(), PUBLIC).map(|()| file)
+    }
+
     fn set(&self, role: Role, name: String) -> Result<CertificateSet> {
         let dir = self.dir_of(role, &name);
         let file = dir.join(KEYS);
@@ -242,9 +252,9 @@ impl CaDirectory {
             let file = set.dir.join(JAVA_PASSWORD);
             let password = ostler_values::file::read_to_string(&file);
             let password = password.map_err(|source| CertificateError::Read { path: file, source })?;
-            replace(&java_keys, &issued.pkcs12(&Secret::new(password.trim_end()))?)?;
+            replace(&java_keys, &issued.pkcs12(&Secret::new(password.trim_end()))?, PRIVATE)?;
         }
-        replace(&set.dir.join(KEYS), issued.pem().reveal().as_bytes())?;
+        replace(&set.dir.join(KEYS), issued.pem().reveal().as_bytes(), PRIVATE)?;
         Ok(CertificateSet { info: issued.info()?, ..set.clone() })
     }
 }
@@ -265,9 +275,9 @@ fn written(dir: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-fn replace(path: &Path, secret: &[u8]) -> Result<()> {
+fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let dir = path.parent().expect("it is a file in a directory");
-    let new = written(dir, secret, PRIVATE).and_then(|new| new.persist(path).map_err(|error| error.error));
+    let new = written(dir, bytes, mode).and_then(|new| new.persist(path).map_err(|error| error.error));
     new.map(drop).map_err(|source| CertificateError::Write { path: path.to_owned(), source })
 }
 

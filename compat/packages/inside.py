@@ -36,21 +36,28 @@ CONFIGURATION = Path("/etc/ostler/zoo.cfg")
 
 
 def make_copy(made: Path, debian: Path, room: Path) -> Path:
-    """Makes the copy below an empty directory, and returns its root."""
+    """Makes a copy for chroot, with the stand-in for systemctl, and returns its root."""
+    root = make_root(made, debian, room)
+    shell(f"mount -t proc none {root}/proc; mount --rbind /dev {root}/dev; mount -t tmpfs -o mode=755 none {root}/run")
+    stand_in = f"{root}/usr/bin/systemctl"
+    Path(stand_in).unlink(missing_ok=True)
+    shutil.copy(HERE / "systemctl", stand_in)
+    Path(stand_in).chmod(0o755)
+    # What says that systemd runs.
+    (root / "run/systemd/system").mkdir(parents=True)
+    return root
+
+
+def make_root(made: Path, debian: Path, room: Path) -> Path:
+    """Makes the file system of a copy below an empty directory, and returns its root."""
     shell(f"mount -t tmpfs -o mode=755 none {room}")
     root, changes, work = (room / name for name in ("root", "changes", "work"))
     for directory in (root, changes, work):
         directory.mkdir()
     shell(f"mount -t overlay none -o lowerdir=/,upperdir={changes},workdir={work} {root}")
-    shell(f"mount -t proc none {root}/proc; mount --rbind /dev {root}/dev; mount -t tmpfs -o mode=755 none {root}/run")
     for source, name in ((made, "made"), (debian, "debian"), (GOLDEN, "zookeeper"), (HERE.parent / "kerberos", "kerberos")):
         shutil.copytree(source, f"{root}{PACKAGES}/{name}")
-    stand_in = f"{root}/usr/bin/systemctl"
-    Path(stand_in).unlink(missing_ok=True)
-    shutil.copy(HERE / "systemctl", stand_in)
-    Path(stand_in).chmod(0o755)
-    # What says that systemd runs, and what keeps packages from starting anything.
-    (root / "run/systemd/system").mkdir(parents=True)
+    # It would keep packages from starting anything.
     (root / "usr/sbin/policy-rc.d").unlink(missing_ok=True)
     # Nobody looks for manual pages here: each installation would read all of them.
     (root / "var/lib/man-db/auto-update").unlink(missing_ok=True)

@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "packaging"))
+sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 import outcomes
 import toolchain
+from copies import APART, build_packages, require_copies
 from program import has_kerberos
 
 if TYPE_CHECKING:
@@ -28,21 +30,15 @@ REVISIONS = ("1", "2")
 
 def prepare(kit: Kit) -> None:
     """Makes the packages, and gets what they are tried with."""
-    if kit.server_kind != "ostler":
-        raise toolchain.Unavailable("it is about the packages of Ostler")
-    if os.geteuid() != 0 or not all(shutil.which(name) for name in ("dpkg", "apt-get", "unshare")):
-        raise toolchain.Unavailable("packages are installed only by root, and here on a Debian")
-    if not toolchain.has_namespaces():
-        raise toolchain.Unavailable("no namespaces here")
+    require_copies(kit)
     for name in ("ip", "rpm"):
         toolchain.tool(name)
     if not kit.quick:
         toolchain.tool("lintian")
     made = kit.work("made")
     shutil.rmtree(made, ignore_errors=True)
-    build = [toolchain.REPOSITORY / "packaging" / "packages" / "build", "--program", toolchain.ostler_binary(), "--into", made]
     for revision in REVISIONS:
-        toolchain.run([*build, "--revision", revision, "deb", "rpm", *(["tar"] if revision == "1" else [])])
+        build_packages(made, "--revision", revision, "deb", "rpm", *(["tar"] if revision == "1" else []))
     toolchain.debian_packages(kit.work("zookeeper"), "zookeeper", "zookeeperd")
 
 
@@ -57,12 +53,10 @@ def run(kit: Kit) -> list[outcomes.Case]:
         program.append("--kerberos")
     else:
         print("left out: Kerberos in the packages: the program was built without the feature gssapi")
-    # Mounts, processes and ports of its own, which all end with it.
-    apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    cases: list[outcomes.Case] = outcomes.run_program([*apart, *program], dict(os.environ), kit.log_file(), limit_s=300)
+    cases: list[outcomes.Case] = outcomes.run_program([*APART, *program], dict(os.environ), kit.log_file(), limit_s=300)
     kazoo = toolchain.python_environment("released/python", kit.source.parent / "released" / "requirements.txt")
     hosts = [kazoo / "bin" / "python", kit.source / "three_hosts.py", made, kit.work("zookeeper"), room]
-    cases += outcomes.run_program([*apart, *hosts], dict(os.environ), kit.log_file("hosts.log"), limit_s=300)
+    cases += outcomes.run_program([*APART, *hosts], dict(os.environ), kit.log_file("hosts.log"), limit_s=300)
     if not kit.quick:
         cases.append(lint(made))
     return cases

@@ -46,6 +46,7 @@ DEBIAN_PACKAGE = {
     "strip": "binutils",
     "rpm": "rpm",
     "lintian": "lintian",
+    "systemd-nspawn": "systemd-container",
 }
 
 

@@ -111,7 +111,10 @@ CORRECT = {
     "kazoo-lock": Case(kazoo("lock")),
     "kazoo-semaphore": Case(kazoo("semaphore")),
     "kazoo-members": Case(kazoo("election party"), holds=True),
-    "kazoo-caches": Case(kazoo("watches tree counter")),
+    "kazoo-caches": Case(kazoo("watches tree")),
+    "python-counter-without-retry": Case(kazoo("counter_without_retry"), "", "lost-reply", says="could not tell"),
+    "python-counter-with-ids": Case(kazoo("counter_with_ids"), "", "lost-reply"),
+    "python-retries-timestamp": Case(kazoo("timestamp"), "", "lost-reply"),
     "kazoo-queue": Case(kazoo("queue")),
     "kazoo-locking-queue": Case(kazoo("recovering_queue")),
     "rust-recipes": Case(applications.rust, holds=True),
@@ -123,6 +126,8 @@ CORRECT = {
 INCORRECT = {
     # kazoo's LockingQueue never removes a lock whose reply was lost, and is stuck on a job for which consume() lost its reply.
     "kazoo-locking-queue-lost-reply": Case(kazoo("locking_queue"), "orphaned_znode writes_stopped", "lost-reply"),
+    # kazoo's Counter reads and adds again after a connection loss.
+    "kazoo-counter": Case(kazoo("counter"), "duplicate_update", "lost-reply"),
     "python-registers-once": Case(python("registers-once"), "lost_ephemerals", "expiry"),
     "python-watches-once": Case(python("watches-once"), "lost_watches", "disconnect"),
     "python-retries-sequential": Case(python("retries-sequential"), "duplicate_znode", "lost-reply"),

@@ -4,6 +4,7 @@ import os
 import sys
 import threading
 import time
+import uuid
 from collections.abc import Callable
 from typing import Any
 
@@ -12,14 +13,14 @@ from kazoo.exceptions import KazooException  # type: ignore[import-not-found]
 from kazoo.recipe.cache import TreeCache  # type: ignore[import-not-found]
 
 
-def repeat(step: Callable[[], object]) -> None:
+def repeat(step: Callable[[], object], pause_s: float = 0.5) -> None:
     def loop() -> None:
         while True:
             try:
                 step()
             except KazooException as error:
                 print(repr(error), file=sys.stderr)
-            time.sleep(0.5)
+            time.sleep(pause_s)
 
     threading.Thread(target=loop, daemon=True).start()
 
@@ -126,12 +127,38 @@ def recovering_queue(client: Any, path: str, name: str) -> None:
 
 def counter(client: Any, path: str, _name: str) -> None:
     count = client.Counter(path)
-    repeat(lambda: count + 1)
+    # The pause must be well above the time that a retry takes on a busy machine.
+    repeat(lambda: count + 1, pause_s=1.5)
 
 
-RECIPES = {
-    recipe.__name__: recipe for recipe in (lock, semaphore, election, party, watches, tree, queue, locking_queue, recovering_queue, counter)
-}
+def counter_without_retry(client: Any, path: str, _name: str) -> None:
+    def step() -> None:
+        data, stat = client.get(path)
+        client.set(path, b"%d" % (int(data or 0) + 1), stat.version)
+
+    client.ensure_path(path)
+    repeat(step)
+
+
+def counter_with_ids(client: Any, path: str, name: str) -> None:
+    """Retries, unless the id of the increment shows that it was applied."""
+
+    def add(increment: bytes) -> None:
+        while client.get(f"{path}/{name}")[0] != increment:
+            data, stat = client.get(path)
+            transaction = client.transaction()
+            transaction.set_data(path, b"%d" % (int(data or 0) + 1), stat.version)
+            transaction.set_data(f"{path}/{name}", increment)
+            transaction.commit()
+
+    client.ensure_path(f"{path}/{name}")
+    repeat(lambda: client.retry(add, uuid.uuid4().bytes))
+
+
+def timestamp(client: Any, path: str, _name: str) -> None:
+    """Sends the same requests as Counter, but a retry does no harm."""
+    client.ensure_path(path)
+    repeat(lambda: client.retry(lambda: client.set(path, str(time.time()).encode(), client.get(path)[1].version)))
 
 
 def main() -> None:
@@ -139,7 +166,7 @@ def main() -> None:
         client = KazooClient(os.environ["OSTLER_SERVERS"])
         client.start()
         for recipe in sys.argv[1:]:
-            RECIPES[recipe](client, f"/{recipe}", name)
+            globals()[recipe](client, f"/{recipe}", name)
     threading.Event().wait()
 
 

@@ -6,6 +6,8 @@ use ostler_types::{AddWatchMode, CreateMode, ErrorCode, EventType, WatcherKind};
 use ostler_wire::multi::{OpResult, ReadOp, WriteOp};
 use ostler_wire::{Create, CreateForm, Limits, OpCode, Request, Response, SetWatches, WatchEvent};
 
+use crate::number;
+
 /// The server enforces its own limits.
 const UNLIMITED: Limits = Limits { max_field_bytes: usize::MAX };
 
@@ -45,6 +47,8 @@ pub(crate) enum Effect {
     Created(Creation),
     Deleted(String),
     Updated(String),
+    /// Follows an update whose data is a number, in millionths.
+    NumberSet(String, i128),
     /// The create of an ephemeral znode with this requested path has failed.
     EphemeralRefused(String),
     /// The client tried to delete a znode that no longer exists.
@@ -68,6 +72,7 @@ impl Effect {
             Effect::Created(Creation { path, .. })
             | Effect::Deleted(path)
             | Effect::Updated(path)
+            | Effect::NumberSet(path, _)
             | Effect::EphemeralRefused(path)
             | Effect::AlreadyDeleted(path)
             | Effect::NotFound(path)
@@ -169,10 +174,11 @@ fn of_success(request: Request<'_>, response: impl FnOnce() -> Option<Response>)
             _ => Vec::new(),
         },
         Request::Delete { path, .. } => vec![Effect::Deleted(path.into())],
-        Request::SetData { path, .. } | Request::SetAcl { path, .. } => vec![Effect::Updated(path.into())],
+        Request::SetData { path, data, .. } => updated(&path, data),
+        Request::SetAcl { path, .. } => vec![Effect::Updated(path.into())],
         Request::Multi(operations) => match response() {
             Some(Response::Multi { results }) => {
-                operations.iter().zip(results).filter_map(of_operation).collect()
+                operations.iter().zip(results).flat_map(of_operation).collect()
             }
             _ => Vec::new(),
         },
@@ -213,18 +219,18 @@ fn of_success(request: Request<'_>, response: impl FnOnce() -> Option<Response>)
     }
 }
 
-fn of_operation((operation, result): (&WriteOp<'_>, OpResult)) -> Option<Effect> {
+fn of_operation((operation, result): (&WriteOp<'_>, OpResult)) -> Vec<Effect> {
     let path = || operation.path().to_owned();
     match (operation, result) {
         (WriteOp::Create(create), OpResult::Create { path } | OpResult::Create2 { path, .. }) => {
-            Some(created(create, path))
+            vec![created(create, path)]
         }
-        (WriteOp::Delete { .. }, OpResult::Delete) => Some(Effect::Deleted(path())),
+        (WriteOp::Delete { .. }, OpResult::Delete) => vec![Effect::Deleted(path())],
         (WriteOp::Delete { .. }, OpResult::Error(error)) if error == ErrorCode::NoNode.code() => {
-            Some(Effect::AlreadyDeleted(path()))
+            vec![Effect::AlreadyDeleted(path())]
         }
-        (WriteOp::SetData { .. }, OpResult::SetData { .. }) => Some(Effect::Updated(path())),
-        _ => None,
+        (WriteOp::SetData { path, data, .. }, OpResult::SetData { .. }) => updated(path, *data),
+        _ => Vec::new(),
     }
 }
 
@@ -245,6 +251,11 @@ fn created(create: &Create<'_>, path: String) -> Effect {
         (_, Some(mode)) => mode,
     };
     Effect::Created(Creation { requested: create.path.to_string(), path, mode, data_hash: hasher.finish() })
+}
+
+fn updated(path: &str, data: Option<&[u8]>) -> Vec<Effect> {
+    let number = data.and_then(number::millionths).map(|number| Effect::NumberSet(path.to_owned(), number));
+    std::iter::once(Effect::Updated(path.to_owned())).chain(number).collect()
 }
 
 fn watch_set(path: &str, kind: WatchKind) -> Effect {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::args::Failure;
 use crate::effect::{Watch, WatchKind};
 use crate::names::parent;
-use crate::observer::{Duplicate, ReceivedError, SplitBrain};
+use crate::observer::{DoubleCount, Duplicate, ReceivedError, SplitBrain};
 use crate::trap::Write;
 
 /// Number of paths that a text names.
@@ -26,6 +26,7 @@ pub(crate) enum FindingKind {
     SplitBrain,
     StaleData,
     DuplicateZnode,
+    DuplicateUpdate,
     OrphanedZnode,
     LeakedSessions,
     NoBackoff,
@@ -199,6 +200,20 @@ impl Finding {
         let remedy = "A create may have succeeded despite a connection loss. Put a unique id into the name, and look for it among \
                       the children before retrying. Curator does this with withProtection().";
         Finding::new(FindingKind::DuplicateZnode, Some(failure), text, remedy, vec![original, copy])
+    }
+
+    pub(crate) fn duplicate_update(path: String, count: DoubleCount) -> Finding {
+        let text = format!(
+            "A counter counts twice: {} of {path} were applied but lost their replies. Each time, the application read the \
+             value and added the same amount again within {}. Its other increments are at least {} apart.",
+            counted(count.retries, "increment"),
+            seconds(count.longest_delay),
+            seconds(count.shortest_pause)
+        );
+        let remedy = "An update may have succeeded despite a connection loss, and a version does not protect a retry that reads \
+                      again. Record a unique id with each increment, in the data or in the same multi, and look for it before \
+                      retrying. If gaps do no harm, as in a generator of ids, use --ignore.";
+        Finding::new(FindingKind::DuplicateUpdate, Some(Failure::LostReply), text, remedy, vec![path])
     }
 
     /// `counts` are the numbers of sessions at the start and after each of two failures.

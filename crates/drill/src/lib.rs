@@ -21,6 +21,7 @@ mod finding;
 mod guard;
 mod interactive;
 mod names;
+mod number;
 mod observer;
 mod processes;
 mod relay;

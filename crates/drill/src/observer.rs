@@ -1,5 +1,6 @@
 //! Follows what the application does. Time is passed in as an argument.
 
+mod counters;
 mod duplicates;
 mod holders;
 mod ledger;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use ostler_types::SessionId;
 
+pub(crate) use counters::{Counting, DoubleCount};
 pub(crate) use duplicates::Duplicate;
 pub(crate) use holders::{STRAY_OCCASIONS, SplitBrain};
 pub(crate) use ledger::{Counts, Ledger};
@@ -26,6 +28,7 @@ pub(crate) use rejections::ReceivedError;
 use crate::effect::Effect;
 use crate::names::is_within;
 use crate::trap::{Trap, Write, WriteKind};
+use counters::Counters;
 use duplicates::LostCreates;
 use holders::Holders;
 use reads::{Reads, Watches};
@@ -47,6 +50,7 @@ pub(crate) enum Delivery {
 pub(crate) struct Observer {
     pub(crate) ledger: Ledger,
     pub(crate) holders: Holders,
+    pub(crate) counters: Counters,
     pub(crate) reads: Reads,
     /// Those since the last baseline.
     pub(crate) rejections: Rejections,
@@ -110,6 +114,7 @@ impl Observer {
                     if self.ledger.credentials(session).is_some() {
                         self.holders.record(self.party(session), &effect, now);
                     }
+                    self.counters.record(self.party(session), &effect, delivery, now);
                     self.reads.record(&effect);
                     self.baseline.record(&effect);
                     self.lost_creates.record(session, &effect, delivery, now);

@@ -62,6 +62,8 @@ pub(crate) enum Trap {
     /// Any write at or below this path.
     Within(String),
     Kind(WriteKind),
+    /// An update of this znode.
+    Update(String),
     /// The creation of an ephemeral znode whose parent has this pattern.
     EphemeralBelow(String),
 }
@@ -71,6 +73,7 @@ impl Trap {
         match self {
             Trap::Within(root) => is_within(&write.path, root),
             Trap::Kind(kind) => write.kind == *kind,
+            Trap::Update(path) => write.kind.operation == Operation::Update && write.path == *path,
             Trap::EphemeralBelow(parent_pattern) => {
                 write.is_ephemeral && write.kind.parent_pattern == *parent_pattern
             }

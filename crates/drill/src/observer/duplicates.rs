@@ -18,8 +18,8 @@ const MAX_REMEMBERED: usize = 1 << 16;
 const RHYTHM_INTERVALS: usize = 4;
 /// Intervals count as equal if the shortest has this share of the longest.
 const EQUAL_INTERVALS: f64 = 0.9;
-/// A create breaks the rhythm if it comes within this share of the interval.
-const EARLY: f64 = 0.7;
+/// A write breaks the rhythm if it comes within this share of the interval.
+pub(super) const EARLY: f64 = 0.7;
 
 /// A znode whose reply was lost, and the one that the application created in its place.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -91,6 +91,7 @@ impl Baseline {
             Effect::WatchEnded(watch) => self.ended_watches.extend(self.watches.get(watch).cloned()),
             Effect::EphemeralRefused(_)
             | Effect::Updated(_)
+            | Effect::NumberSet(..)
             | Effect::Listed(_)
             | Effect::Read(_)
             | Effect::Rejected(_)

@@ -502,3 +502,46 @@ fn a_finding_shows_unusual_errors_and_then_those_next_to_its_paths() {
         ]
     );
 }
+
+/// Adds 1 to a counter at irregular intervals. After each lost reply, adds `amount` with the next of `delays_ms`.
+fn count_with_lost_replies(delays_ms: &[u64], amount: i128, reads: bool) -> Counting {
+    const PATH: &str = "/count";
+    let (mut scene, mut value) = (Scene::new(), 0);
+    let mut add = |pause_ms, amount, is_lost: bool| {
+        scene.now += Duration::from_millis(pause_ms);
+        value += amount;
+        if reads {
+            scene.record(Effect::Read(PATH.to_owned()));
+        }
+        scene.observer.trap = is_lost.then(|| Trap::Update(PATH.to_owned()));
+        let effects = vec![Effect::Updated(PATH.to_owned()), Effect::NumberSet(PATH.to_owned(), value)];
+        scene.observer.record(scene.session, effects, Delivery::Delivered, scene.now);
+    };
+    for &delay_ms in delays_ms {
+        for pause_ms in [500, 900, 400, 700] {
+            add(pause_ms, 1, false);
+        }
+        add(600, 1, true);
+        add(delay_ms, amount, false);
+    }
+    scene.observer.counters.counting(PATH)
+}
+
+#[test]
+fn a_counter_counts_twice_if_several_lost_increments_are_all_repeated_early() {
+    let [longest_delay, shortest_pause] = [150, 400].map(Duration::from_millis);
+    let twice = Counting::Twice(DoubleCount { retries: 3, longest_delay, shortest_pause });
+    assert_eq!(count_with_lost_replies(&[100, 150, 120], 1, true), twice);
+    assert_eq!(count_with_lost_replies(&[100, 150], 1, true), Counting::Undecided);
+    assert_eq!(count_with_lost_replies(&[100, 150, 400], 1, true), Counting::Ambiguous);
+}
+
+#[test]
+fn a_retry_that_does_not_repeat_an_increment_is_harmless() {
+    // The same value; a timestamp; a number that does not depend on the znode.
+    for (amount, reads, expected) in
+        [(0, true, Counting::Once), (7, true, Counting::Once), (1, false, Counting::Undecided)]
+    {
+        assert_eq!(count_with_lost_replies(&[100; 6], amount, reads), expected);
+    }
+}

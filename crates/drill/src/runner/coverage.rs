@@ -13,6 +13,8 @@ pub(super) struct Coverage {
     pub(super) has_changed_data: bool,
     /// Whether a successor took over the writes of a holder.
     pub(super) has_seen_handover: bool,
+    /// The counters that may have counted twice.
+    pub(super) unclear_counters: Vec<String>,
 }
 
 impl Runner<'_> {
@@ -51,6 +53,13 @@ impl Runner<'_> {
                 ),
             };
             untested.push(format!("Whether a former leader or lock holder stops its writes: {reason}."));
+        }
+        if !self.coverage.unclear_counters.is_empty() {
+            untested.push(format!(
+                "Whether a lost reply makes {} count twice. It does if the application or its library retries an increment, \
+                 which shows only if the retry comes sooner than any regular increment. Increment every few seconds to test it.",
+                named(&self.coverage.unclear_counters)
+            ));
         }
         if !self.coverage.has_changed_data {
             let reason = match observer.reads.followed.is_empty() {

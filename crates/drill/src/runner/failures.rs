@@ -11,12 +11,14 @@ use crate::args::Failure;
 use crate::error::{DrillError, Result};
 use crate::finding::{Finding, FindingKind, named, seconds};
 use crate::names::{parent, pattern};
-use crate::observer::Deficits;
+use crate::observer::{Counting, Deficits};
 use crate::relay::Silenced;
 use crate::trap::{Trap, WriteKind};
 
 /// Number of kinds of writes that lose a reply in one step.
 const MAX_LOST_REPLIES: usize = 3;
+/// Number of further replies that one counter loses. That decides even a counter with one increment between them.
+const MAX_COUNTER_TRIALS: usize = 6;
 /// Attempts per second, session and server that count as reconnecting without back-off.
 const MIN_RATE_LIMIT: f64 = 20.0;
 /// The C client tries each server 60 times per session timeout. With a short timeout, the limit is twice that.
@@ -71,6 +73,8 @@ impl Runner<'_> {
 
     /// Loses the reply to each kind of write that the application has sent since it settled, or else to its next write.
     fn lose_regular_replies(&mut self) -> Result<bool> {
+        let started = Instant::now();
+        self.subject.testbed.relay.state().observer.counters.restart();
         let mut tried: Vec<WriteKind> = Vec::new();
         let mut is_tested = false;
         while tried.len() < MAX_LOST_REPLIES {
@@ -83,9 +87,40 @@ impl Runner<'_> {
             tried.push(kind);
         }
         if is_tested || self.inject_with_leak_check(Failure::LostReply, Some(Trap::Within("/".to_owned())))? {
+            self.test_counters(started)?;
             return Ok(true);
         }
         self.skip(format!("the application wrote nothing for {}", seconds(2 * self.args.settle)))
+    }
+
+    /// Loses replies to the counters that are in use, until it is clear whether the application repeats an increment.
+    fn test_counters(&mut self, since: Instant) -> Result<()> {
+        let mut paths = self.subject.testbed.relay.state().observer.counters.incremented_after(since);
+        self.random.shuffle(&mut paths);
+        let mut unclear = paths.split_off(paths.len().min(MAX_LOST_REPLIES));
+        for path in paths {
+            let counting =
+                |subject: &Subject<'_>| subject.testbed.relay.state().observer.counters.counting(&path);
+            let findings = self.report.findings.len();
+            for _ in 0..MAX_COUNTER_TRIALS {
+                if counting(&self.subject) != Counting::Undecided
+                    || self.report.findings.len() > findings
+                    || !self.inject_with_leak_check(Failure::LostReply, Some(Trap::Update(path.clone())))?
+                {
+                    break;
+                }
+            }
+            match counting(&self.subject) {
+                Counting::Once => {}
+                Counting::Twice(count) => self.add_finding(Finding::duplicate_update(path, count)),
+                Counting::Undecided | Counting::Ambiguous => unclear.push(path),
+            }
+        }
+        if !unclear.is_empty() {
+            self.notes.push(format!("could not tell whether {} counted twice", named(&unclear)));
+        }
+        self.coverage.unclear_counters = unclear;
+        Ok(())
     }
 
     /// Provokes the application's registration, once for each parent of its ephemeral znodes.

@@ -159,6 +159,7 @@ HOLDERS = {
     "python-leader": Case(holder("leader"), options=TWO, says=STOPPED),
     "python-leader-with-heartbeats": Case(holder("leader-with-heartbeats"), "", "handover,expiry", TWO, says=STOPPED),
     "python-idle-leader": Case(holder("idle-leader"), "", "handover,expiry", TWO, says="only the holder"),
+    "python-watching-standby": Case(holder("watching-standby"), "", "handover", TWO, says="lost /app/primary to another"),
     "python-fenced-leader": Case(holder("fenced-leader"), "", "handover", TWO, says=STOPPED),
     "python-batches": Case(holder("batches"), "", "handover,expiry,silence", TWO, says=STOPPED),
     "python-leader-keeps-working": Case(holder("leader-keeps-working"), "split_brain", "handover", TWO, says="/app/schedule"),

@@ -66,6 +66,28 @@ def idle_leader() -> None:
     contend(lambda _lock: interrupted.wait())
 
 
+def watching_standby() -> None:
+    """Like Patroni: every replica registers, and a standby reports its lag and creates the leader's znode only if that is missing."""
+    member = f"/app/members/m{NAME}"
+
+    def changed(_event: Any) -> None:
+        print("the leader has changed")
+
+    def step() -> None:
+        if not client.exists(member):
+            client.create(member, ephemeral=True, makepath=True)
+        if not client.exists("/app/primary", watch=changed):
+            client.create("/app/primary", NAME.encode(), ephemeral=True)
+        if client.get("/app/primary")[0] == NAME.encode():
+            write()
+        else:
+            client.set(member, b"streaming")
+
+    # A race for the first leadership would reveal the lock.
+    time.sleep(int(os.environ["OSTLER_REPLICA"]) - 1)
+    repeat(step)
+
+
 def fenced_leader() -> None:
     """Never stops its worker, but each write depends on the lock's znode."""
 

@@ -25,7 +25,7 @@ pub(crate) use locks::Party;
 pub(crate) use recovery::Deficits;
 pub(crate) use rejections::ReceivedError;
 
-use crate::effect::Effect;
+use crate::effect::{Effect, WatchKind};
 use crate::names::is_within;
 use crate::trap::{Trap, Write, WriteKind};
 use counters::Counters;
@@ -143,7 +143,10 @@ impl Observer {
 
     pub(crate) fn end_learning(&mut self) {
         let parties = self.ledger.connected_sessions().map(|session| self.party(session)).collect();
-        self.holders.end_learning(parties);
+        let watches = self.ledger.watchers().filter(|(_, watch)| watch.kind == WatchKind::Data);
+        let watches: Vec<_> =
+            watches.map(|(session, watch)| (self.party(session), watch.path.as_str())).collect();
+        self.holders.end_learning(parties, &watches);
     }
 
     /// The persistent znodes that the application has read and watches.

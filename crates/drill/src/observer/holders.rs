@@ -136,10 +136,29 @@ impl Holders {
         work.holders.insert(party);
     }
 
-    pub(super) fn end_learning(&mut self, parties: BTreeSet<Party>) {
+    /// `watches` are the data watches of the parties.
+    pub(super) fn end_learning(&mut self, parties: BTreeSet<Party>, watches: &[(Party, &str)]) {
         // Replicas run the same code, so a write that only one of them sends depends on a role. Sessions may have different jobs.
         let are_alike = parties.iter().all(|party| matches!(party, Party::Replica(_)));
+        let registrations = self.locks.registrations(&parties);
+        if are_alike {
+            // A standby need not try to create the leader's znode while it exists. It then has fewer znodes than the leader.
+            let held: BTreeMap<_, _> =
+                parties.iter().map(|party| (*party, self.locks.held_by(*party).count())).collect();
+            for (party, name) in watches.iter().filter(|(_, name)| !registrations.contains(*name)) {
+                if self.locks.holder(name).is_some_and(|holder| held.get(&holder) > held.get(party)) {
+                    self.locks.note_attempt(*party, name);
+                }
+            }
+        }
         self.work.retain(|_, work| {
+            // A lock that changes hands may be uncontested just now.
+            let is_registration =
+                |name: &String| registrations.contains(name) && !work.contested.contains(name);
+            if is_registration(&work.target) && work.guards.contains(&work.target) {
+                return false;
+            }
+            work.guards.retain(|name| !is_registration(name));
             work.contested.retain(|name| work.guards.contains(name));
             if !work.contested.is_empty() || !are_alike {
                 work.guards.clone_from(&work.contested);

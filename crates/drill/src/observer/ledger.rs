@@ -194,6 +194,11 @@ impl Ledger {
         self.connected().flat_map(|account| &account.watches).map(|(watch, since)| (watch, *since))
     }
 
+    pub(super) fn watchers(&self) -> impl Iterator<Item = (SessionId, &Watch)> {
+        self.connected()
+            .flat_map(|account| account.watches.keys().map(|watch| (account.credentials.id, watch)))
+    }
+
     pub(crate) fn counts(&self) -> Counts {
         self.connected().fold(Counts::default(), |sum, account| Counts {
             sessions: sum.sessions + 1,

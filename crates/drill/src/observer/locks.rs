@@ -1,14 +1,14 @@
 //! Reads ephemeral znodes as locks. The sequential ones below a parent form one lock, which belongs to the lowest number. Any
 //! other is a lock of its own. An election is a lock too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Instant;
 
 use ostler_types::SessionId;
 
 use crate::effect::Creation;
-use crate::names::parent;
+use crate::names::{parent, pattern};
 
 /// Length of the number that a server appends to the name of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
@@ -36,7 +36,7 @@ struct Lock {
     queue: BTreeMap<String, Party>,
     /// The time at which the first znode of the queue became the first.
     since: Instant,
-    /// Whether a second party has tried to take the lock.
+    /// Whether a second party has tried to take the lock, or waits for it.
     is_contested: bool,
 }
 
@@ -98,6 +98,29 @@ impl Locks {
 
     pub(super) fn is_contested(&self, name: &str) -> bool {
         self.locks.get(name).is_some_and(|lock| lock.is_contested)
+    }
+
+    /// The uncontested znodes of which every party has its own: with a similar name, or as many below a similar parent.
+    pub(super) fn registrations(&self, parties: &BTreeSet<Party>) -> BTreeSet<String> {
+        let mut registrations = BTreeSet::new();
+        for key in [pattern, |path: &str| pattern(parent(path))] {
+            let mut groups: BTreeMap<String, BTreeMap<Party, Vec<String>>> = BTreeMap::new();
+            for name in self.names().filter(|name| !self.is_contested(name) && !registrations.contains(*name))
+            {
+                let Some(holder) = self.holder(name) else { continue };
+                groups.entry(key(name)).or_default().entry(holder).or_default().push(name.clone());
+            }
+            for group in groups.into_values().filter(|group| group.len() > 1) {
+                let fewest = parties.iter().map(|party| group.get(party).map_or(0, Vec::len)).min();
+                registrations
+                    .extend(group.into_values().filter(|names| Some(names.len()) == fewest).flatten());
+            }
+        }
+        registrations
+    }
+
+    pub(crate) fn held_by(&self, party: Party) -> impl Iterator<Item = &String> {
+        self.names().filter(move |name| self.holder(name) == Some(party))
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {

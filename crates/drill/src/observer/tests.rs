@@ -95,6 +95,23 @@ impl Scene {
         scene
     }
 
+    /// Two replicas register as `members`. The first holds `leader`, which the second only watches. Then `writer`
+    /// updates `path`.
+    fn with_standby(members: [&str; 2], leader: &str, writer: i64, path: &str) -> Scene {
+        let mut scene = Scene::new();
+        scene.observer.replicas.extend([(SessionId(1), 0), (SessionId(2), 1), (SessionId(3), 0)]);
+        scene.create(members[0], CreateMode::Ephemeral, 0);
+        scene.create(leader, CreateMode::Ephemeral, 0);
+        scene.open_session();
+        scene.create(members[1], CreateMode::Ephemeral, 0);
+        scene.read_with_watch(members[0]);
+        scene.read_with_watch(leader);
+        scene.observer.holders.is_learning = true;
+        (0..3).for_each(|_| scene.update_by(&[writer], path));
+        scene.observer.end_learning();
+        scene
+    }
+
     fn join(&mut self, name: &str) {
         self.create(&format!("/members/{name}"), CreateMode::Ephemeral, 0);
         self.create("/election/n-", CreateMode::EphemeralSequential, 0);
@@ -446,6 +463,36 @@ fn the_lock_that_guards_writes_is_handed_over_when_it_is_fresh_or_lasting() {
     scene.hand_over();
     assert_eq!(ripe(&scene, Duration::ZERO), Some(("/election".to_owned(), Party::Replica(1))));
     assert_eq!(ripe(&scene, SETTLE / 2), None);
+}
+
+#[test]
+fn a_registration_is_not_taken_for_the_lock() {
+    for members in
+        [["/s/members/m1", "/s/members/m2"], ["/s/members/anna", "/s/members/ben"], ["/s/m1", "/s/m2"]]
+    {
+        for (writer, path) in [(1, "/s/status"), (1, members[0]), (2, members[1]), (2, "/s/lag")] {
+            let scene = Scene::with_standby(members, "/s/primary", writer, path);
+            let lock = scene.observer.holders.ripe_lock(SETTLE, scene.now + SETTLE);
+            assert_eq!(lock, Some(("/s/primary".to_owned(), Party::Replica(0))), "{members:?} {path}");
+        }
+    }
+}
+
+#[test]
+fn a_former_leader_may_update_its_registration_but_not_the_leaders_state() {
+    let members = ["/s/members/m1", "/s/members/m2"];
+    for ([first, second], expected) in [(members, None), (["/s/status"; 2], Some("/s/leader"))] {
+        let mut scene = Scene::with_standby(members, "/s/leader", 1, first);
+        scene.observer.end_session(SessionId(1), scene.now);
+        scene.create("/s/leader", CreateMode::Ephemeral, 0);
+        scene.open_session();
+        scene.create(members[0], CreateMode::Ephemeral, 0);
+        for _ in 0..5 {
+            scene.update_by(&[2], second);
+            scene.update_by(&[3], first);
+        }
+        assert_eq!(scene.observer.holders.split_brain.map(|split| split.lock).as_deref(), expected);
+    }
 }
 
 #[test]

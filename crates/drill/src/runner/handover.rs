@@ -29,6 +29,8 @@ impl Runner<'_> {
         };
         let testbed = &self.subject.testbed;
         testbed.relay.set_silence(Some(Silenced::Party(former)));
+        let held: Vec<String> =
+            testbed.relay.state().observer.holders.locks.held_by(former).cloned().collect();
         let sessions = testbed.relay.state().observer.sessions_of(former);
         for session in sessions {
             testbed.expire(Some(session), None, &[])?;
@@ -38,9 +40,15 @@ impl Runner<'_> {
             holders.has_successor(former) || holders.locks.holder(&lock).is_some_and(|party| party != former)
         };
         let timeout = self.args.recovery_timeout;
-        let note = match self.subject.wait_until(timeout, "waiting for the next holder", has_passed)? {
-            true => format!("{former} lost {lock} to another contender"),
-            false => format!("{former} lost {lock}, and nobody took it within {}", seconds(timeout)),
+        let has_successor = self.subject.wait_until(timeout, "waiting for the next holder", has_passed)?;
+        // Among the holder's znodes, only the successor shows for certain which one is the lock.
+        let taken = std::iter::once(&lock).chain(&held).find(|name| {
+            let holder = self.subject.testbed.relay.state().observer.holders.locks.holder(name);
+            holder.is_some_and(|party| party != former)
+        });
+        let note = match taken.or(has_successor.then_some(&lock)) {
+            Some(lock) => format!("{former} lost {lock} to another contender"),
+            None => format!("{former} lost {lock}, and nobody took it within {}", seconds(timeout)),
         };
         self.notes.push(note);
         self.subject.testbed.relay.set_silence(None);

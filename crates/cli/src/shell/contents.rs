@@ -1,14 +1,18 @@
 //! Reads and writes znode data and ACLs in bulk, for `cp`, `mv`, `diff`, `export` and `import`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_client::pipeline::{self, WINDOW};
 use ostler_client::{
-    Acl, Client, CreateMode, CreateOptions, Error, ErrorCode, Feature, ReadResult, Stat, Version,
+    Acl, Client, CreateMode, CreateOptions, Error, ErrorCode, Feature, ReadResult, SessionId, Stat, Version,
 };
 
 use super::failure::{At, Failure, Result};
 use super::subtree::{Subtree, Znode, absolute, relative};
+use crate::restore_subtree::parent;
+
+/// Maximum number of further reads of a znode that other clients keep replacing.
+const REREADS: usize = 10;
 
 /// Everything needed to recreate a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,33 +25,68 @@ pub(super) struct Content {
     pub(super) stat: Option<Stat>,
 }
 
-/// Reads the contents of `znodes`, all below `top`. Concurrently deleted znodes are skipped.
-pub(super) async fn read(client: &Client, top: &str, znodes: &[&Znode]) -> Result<Vec<Content>> {
-    let mut contents = Vec::with_capacity(znodes.len());
-    let mut acls = BTreeMap::new();
-    let with_data = each_data(client, znodes.iter().copied(), |znode, data, stat| {
-        let path = relative(&znode.path, top).to_owned();
-        contents.push(Content { path, data, acl: Vec::new(), stat: Some(stat) });
-        Ok(())
-    });
-    let ask = |znode: &&Znode| client.get_acl(&znode.path);
-    let with_acl = pipeline::each(znodes.iter().copied(), ask, |znode, found| {
-        match found {
-            Err(Error::Server { code: ErrorCode::NoNode, .. }) => {}
-            found => drop(acls.insert(relative(&znode.path, top), found.at(&znode.path)?.0)),
+/// Reads the contents of a listed subtree in parts, while other clients change it.
+pub(super) struct Source<'a> {
+    client: &'a Client,
+    top: &'a str,
+    skipped: BTreeSet<&'a str>,
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(client: &'a Client, top: &'a str) -> Source<'a> {
+        Source { client, top, skipped: BTreeSet::new() }
+    }
+
+    /// Reads the next znodes, parents first. Skips those that were deleted or replaced by ephemeral ones, and also their
+    /// descendants, which may exist again by now. Fails if the topmost znode is among them.
+    pub(super) async fn read(&mut self, znodes: &[&'a Znode]) -> Result<Vec<Content>> {
+        let (mut values, mut acls) = (BTreeMap::new(), BTreeMap::new());
+        let with_data = each_data(self.client, znodes.iter().copied(), |znode, data, stat| {
+            values.insert(&znode.path, (data, stat));
+            Ok(())
+        });
+        let ask = |znode: &&Znode| self.client.get_acl(&znode.path);
+        let with_acl = pipeline::each(znodes.iter().copied(), ask, |znode, found| {
+            acls.extend(found.unless_deleted(&znode.path)?.map(|found| (&znode.path, found)));
+            Ok(())
+        });
+        let (with_data, with_acl) = tokio::join!(with_data, with_acl);
+        with_data.and(with_acl)?;
+        let mut contents = Vec::with_capacity(znodes.len());
+        for &Znode { path, .. } in znodes {
+            let has_parent = parent(path).is_none_or(|parent| !self.skipped.contains(parent));
+            let (value, acl) = (values.remove(path).filter(|_| has_parent), acls.remove(path));
+            match self.combine(path, value, acl).await? {
+                Some(content) => contents.push(content),
+                None if path == self.top => {
+                    return Err(Failure::Refused { code: ErrorCode::NoNode, path: path.clone() });
+                }
+                None => drop(self.skipped.insert(path)),
+            }
         }
-        Ok(())
-    });
-    let (with_data, with_acl) = tokio::join!(with_data, with_acl);
-    with_data.and(with_acl)?;
-    contents.retain_mut(|content| match acls.remove(&*content.path) {
-        Some(acl) => {
-            content.acl = acl;
-            true
+        Ok(contents)
+    }
+
+    /// Reads again if the znode was replaced between the two reads: its data must not get the ACL of another znode.
+    async fn combine(
+        &self,
+        path: &str,
+        value: Option<(Vec<u8>, Stat)>,
+        acl: Option<(Vec<Acl>, Stat)>,
+    ) -> Result<Option<Content>> {
+        let mut found = value.zip(acl);
+        for _ in 0..REREADS {
+            let Some(((data, stat), (acl, acl_stat))) = found else { return Ok(None) };
+            if stat.czxid == acl_stat.czxid {
+                let content =
+                    Content { path: relative(path, self.top).to_owned(), data, acl, stat: Some(stat) };
+                return Ok((stat.ephemeral_owner == SessionId::NONE).then_some(content));
+            }
+            found = tokio::try_join!(self.client.get_data(path), self.client.get_acl(path))
+                .unless_deleted(path)?;
         }
-        None => false,
-    });
-    Ok(contents)
+        Err(Failure::Message(format!("{path} is replaced faster than it can be read: stop its writer")))
+    }
 }
 
 /// Reads the data of `znodes` and passes it to `take` in order. Batches the reads if the server supports multi-read.
@@ -60,9 +99,8 @@ pub(super) async fn each_data<'z>(
     let mut znodes = znodes.into_iter().peekable();
     let Some(first) = znodes.peek() else { return Ok(()) };
     let reads_many = client.has_feature(Feature::MultiRead).await.at(&first.path)?;
-    let mut hand_over = |znode: &'z Znode, found: Result<(Vec<u8>, Stat), Error>| match found {
-        Err(Error::Server { code: ErrorCode::NoNode, .. }) => Ok(()),
-        found => found.at(&znode.path).and_then(|(data, stat)| take(znode, data, stat)),
+    let mut hand_over = |znode: &'z Znode, found: Result<(Vec<u8>, Stat), Error>| {
+        found.unless_deleted(&znode.path)?.map_or(Ok(()), |(data, stat)| take(znode, data, stat))
     };
     if !reads_many {
         return pipeline::each(znodes, |znode| client.get_data(&znode.path), hand_over).await;

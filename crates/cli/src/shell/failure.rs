@@ -34,6 +34,9 @@ pub(super) enum Status {
 pub(super) enum Failure {
     #[error("{}", refusal(*.code, .path))]
     Refused { code: ErrorCode, path: String },
+    /// A recursive command went on after these refusals.
+    #[error("{}{summary}", lines(.refusals))]
+    Incomplete { refusals: Vec<(ErrorCode, String)>, summary: String },
     #[error("{error}")]
     Request { error: Error, path: String },
     #[error("{0}")]
@@ -73,8 +76,16 @@ pub(super) enum Failure {
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Attaches the znode path to a client error.
-pub(super) trait At<T> {
+pub(super) trait At<T>: Sized {
     fn at(self, path: &str) -> Result<T>;
+
+    /// For a znode that was listed earlier. Returns `None` if another client has deleted it since.
+    fn unless_deleted(self, path: &str) -> Result<Option<T>> {
+        match self.at(path) {
+            Err(Failure::Refused { code: ErrorCode::NoNode, .. }) => Ok(None),
+            result => result.map(Some),
+        }
+    }
 }
 
 impl<T> At<T> for Result<T, Error> {
@@ -84,6 +95,10 @@ impl<T> At<T> for Result<T, Error> {
             None => Failure::Request { error, path: path.to_owned() },
         })
     }
+}
+
+fn lines(refusals: &[(ErrorCode, String)]) -> String {
+    refusals.iter().map(|(code, path)| refusal(*code, path) + "\n").collect()
 }
 
 fn refusal(code: ErrorCode, path: &str) -> String {
@@ -144,6 +159,7 @@ impl Failure {
             Failure::Session(error) if error.is_unreachable() => Status::NoServer,
             Failure::Session(error) if error.is_outcome_unknown() => Status::Unknown,
             Failure::Refused { .. }
+            | Failure::Incomplete { .. }
             | Failure::Session(_)
             | Failure::Target(_)
             | Failure::Login(_)
@@ -163,6 +179,7 @@ impl Failure {
                 return Some("the chroot path does not exist: connect without it and create it");
             }
             Failure::Refused { code, .. } => *code,
+            Failure::Incomplete { refusals, .. } => refusals.first()?.0,
             Failure::Connect { .. } => return Some("check the servers with `ostler status`"),
             Failure::NotConnected => return Some("use `connect` to open a new session"),
             Failure::Request { error: Error::OutcomeUnknown { .. }, .. } => {
@@ -204,13 +221,13 @@ impl Failure {
 
     /// Formats the error for `--json`.
     pub(super) fn to_json(&self) -> Value {
-        let code = match self {
-            Failure::Refused { code, .. } => Some(code.code()),
-            _ => None,
-        };
-        let path = match self {
-            Failure::Refused { path, .. } | Failure::Request { path, .. } => Some(path),
-            _ => None,
+        let (code, path) = match self {
+            Failure::Refused { code, path } => (Some(code.code()), Some(path)),
+            Failure::Incomplete { refusals, .. } => {
+                refusals.first().map(|(code, path)| (code.code(), path)).unzip()
+            }
+            Failure::Request { path, .. } => (None, Some(path)),
+            _ => (None, None),
         };
         let text = self.to_string();
         // Strip the usage text and tips that clap appends.

@@ -4,6 +4,8 @@
 //! address and `{dir}` a test directory. `OSTLER_REWRITE=1` writes the current output into the files: review the diff
 //! before committing. `OSTLER_TEST_SERVER` selects another server, which must be empty and have `extendedTypesEnabled`.
 
+mod busy_tree;
+
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -68,6 +70,7 @@ fn scripts_get_the_answers_they_got_before() {
     let server = Server::start(dir.path(), "extendedTypesEnabled=true");
     let address = std::env::var("OSTLER_TEST_SERVER").unwrap_or_else(|_| server.address.to_string());
     let mut scripts: Vec<_> = fs::read_dir(SCRIPTS).unwrap().map(|entry| entry.unwrap().path()).collect();
+    scripts.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
     scripts.sort();
     assert!(!scripts.is_empty());
     for script in scripts {

@@ -33,7 +33,8 @@ impl Cp {
         if !self.recursive && client.get_children(&self.from).await.at(&self.from)?.1.num_children > 0 {
             return Err(Failure::Usage(format!("{} has children: use cp -r", self.from)));
         }
-        let subtree = Subtree::read(&client, &self.from, usize::MAX).await?.without_system_znodes();
+        let depth = if self.recursive { usize::MAX } else { 0 };
+        let subtree = Subtree::read(&client, &self.from, depth).await?.without_system_znodes();
         let (znodes, ephemerals) = contents::non_ephemeral(&subtree);
         let requests = znodes.iter().map(|znode| {
             let path = absolute(relative(&znode.path, &self.from), &self.to);
@@ -50,10 +51,16 @@ impl Cp {
             numbers.add(&absolute(relative(&znode.path, &self.from), &self.to), Some(&znode.stat));
         }
         numbers.check()?;
+        // A child that vanishes before it is copied does not advance the counter of the copy.
+        let mut numbers = SequenceNumbers::new(self.counters);
+        let mut source = contents::Source::new(&client, &self.from);
         let mut progress = Progress::new();
         let mut copied = 0;
         for part in znodes.chunks(WINDOW) {
-            let contents = contents::read(&client, &self.from, part).await?;
+            let contents = source.read(part).await?;
+            for content in &contents {
+                numbers.add(&absolute(&content.path, &self.to), content.stat.as_ref());
+            }
             contents::write(&client, &self.to, &contents, false).await?;
             copied += part.len();
             progress.at(|| format!("{copied} of {} znodes copied", znodes.len()));

@@ -1,11 +1,15 @@
 //! `deleteall`.
 
 use clap::Args;
-use ostler_client::Error;
+use ostler_client::{Client, Error, ErrorCode, Version, pipeline};
 
 use crate::progress::Progress;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
+use crate::shell::subtree::{Subtree, Znode};
+
+/// Maximum number of passes of single deletes. Other clients may never stop creating znodes.
+const PASSES: usize = 10;
 
 /// Delete a znode and all its descendants
 #[derive(Args, Debug)]
@@ -37,6 +41,39 @@ impl DeleteAll {
             }
             _ => None,
         };
-        deleted.at(refused.as_deref().unwrap_or(&self.path))
+        match deleted.at(refused.as_deref().unwrap_or(&self.path)) {
+            Err(Failure::Refused { code: ErrorCode::NotEmpty, .. }) => self.delete_singly(&client).await,
+            Err(Failure::Refused { code: ErrorCode::NoNode, path }) if path != self.path => {
+                self.delete_singly(&client).await
+            }
+            deleted => deleted,
+        }
+    }
+
+    /// A batch fails as a whole if one of its znodes has vanished, which in a busy subtree can happen every time.
+    async fn delete_singly(&self, client: &Client) -> Result<()> {
+        let mut in_use = None;
+        for _ in 0..PASSES {
+            let subtree = match Subtree::read(client, &self.path, usize::MAX).await {
+                Err(Failure::Refused { code: ErrorCode::NoNode, .. }) => return Ok(()),
+                subtree => subtree?,
+            };
+            in_use = None;
+            let delete = |znode: &&Znode| client.delete(&znode.path, Version::Any);
+            pipeline::each(subtree.by_level().rev(), delete, |znode, deleted| {
+                match deleted.unless_deleted(&znode.path) {
+                    Err(failure @ Failure::Refused { code: ErrorCode::NotEmpty, .. }) => {
+                        in_use.get_or_insert(failure);
+                        Ok(())
+                    }
+                    deleted => deleted.map(drop),
+                }
+            })
+            .await?;
+            if in_use.is_none() {
+                break;
+            }
+        }
+        in_use.map_or(Ok(()), Err)
     }
 }

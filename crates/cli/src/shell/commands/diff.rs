@@ -8,11 +8,11 @@ use ostler_client::Client;
 use ostler_client::pipeline::WINDOW;
 use serde::Serialize;
 
-use crate::shell::contents::{self, Content};
+use crate::shell::contents::{self, Content, Source};
 use crate::shell::failure::{Failure, Result};
 use crate::shell::output::{BAD, GOOD, ODD, Output, Report, Text};
 use crate::shell::session::Session;
-use crate::shell::subtree::{Subtree, Znode};
+use crate::shell::subtree::{Subtree, Znode, absolute};
 
 /// Compare a subtree with the same path on another ensemble: names, data and ACLs
 ///
@@ -68,18 +68,26 @@ impl Diff {
         }
         let pairs = ours.iter().filter_map(|(path, znode)| Some((*znode, *theirs.get(path)?)));
         let (ours, theirs): (Vec<_>, Vec<_>) = pairs.unzip();
+        let (mut here, mut there) = (Source::new(here, &self.path), Source::new(there, &self.path));
         for (ours, theirs) in ours.chunks(WINDOW).zip(theirs.chunks(WINDOW)) {
-            let ours = contents::read(here, "/", ours).await?;
-            let theirs = contents::read(there, "/", theirs).await?;
-            let theirs: BTreeMap<&str, &Content> = theirs.iter().map(|znode| (&*znode.path, znode)).collect();
+            let (ours, theirs) = (here.read(ours).await?, there.read(theirs).await?);
+            let mut theirs: BTreeMap<&str, &Content> =
+                theirs.iter().map(|znode| (&*znode.path, znode)).collect();
             for ours in &ours {
-                let Some(theirs) = theirs.get(&*ours.path) else { continue };
+                let path = absolute(&ours.path, &self.path);
+                let Some(theirs) = theirs.remove(&*ours.path) else {
+                    show(&path, Difference::OnlyHere)?;
+                    continue;
+                };
                 if ours.data != theirs.data {
-                    show(&ours.path, Difference::Data)?;
+                    show(&path, Difference::Data)?;
                 }
                 if ours.acl != theirs.acl {
-                    show(&ours.path, Difference::Acl)?;
+                    show(&path, Difference::Acl)?;
                 }
+            }
+            for path in theirs.keys() {
+                show(&absolute(path, &self.path), Difference::OnlyThere)?;
             }
         }
         Ok(differs)

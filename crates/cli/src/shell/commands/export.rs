@@ -76,9 +76,10 @@ impl Export {
     async fn write(&self, client: &Client, znodes: &[&Znode], sink: &mut impl Write) -> Result<()> {
         let mut progress = Progress::new();
         let mut written = 0;
+        let mut source = contents::Source::new(client, &self.path);
         dump::begin(sink, &self.path)?;
         for part in znodes.chunks(WINDOW) {
-            for content in contents::read(client, &self.path, part).await? {
+            for content in source.read(part).await? {
                 dump::znode(sink, &content, self.stats)?;
                 written += 1;
             }

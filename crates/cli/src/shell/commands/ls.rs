@@ -10,7 +10,7 @@ use crate::shell::failure::{At, Result};
 use crate::shell::output::{PATH, Report, Text};
 use crate::shell::session::Session;
 use crate::shell::stat::StatOutput;
-use crate::shell::subtree::Subtree;
+use crate::shell::subtree::{Subtree, child};
 
 /// List the children of a znode
 #[derive(Args, Debug)]
@@ -45,18 +45,18 @@ struct PathLine<'a> {
 impl Ls {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (client, path) = (session.client()?, self.path.as_str());
+        let watches = self.watch || self.trailing.is_given();
+        if self.recursive && watches {
+            return self.watch_subtree(session).await;
+        }
         if self.recursive {
             let subtree = Subtree::read(&client, path, usize::MAX).await?;
             for znode in subtree.children_first() {
-                if self.watch || self.trailing.is_given() {
-                    let (.., watch) = client.get_children_and_watch(&znode.path).await.at(&znode.path)?;
-                    session.events.on_children(&znode.path, watch);
-                }
                 session.out.show(&PathLine { path: &znode.path })?;
             }
             return Ok(());
         }
-        let (mut children, stat) = if self.watch || self.trailing.is_given() {
+        let (mut children, stat) = if watches {
             let (children, stat, watch) = client.get_children_and_watch(path).await.at(path)?;
             session.events.on_children(path, watch);
             (children, stat)
@@ -66,6 +66,25 @@ impl Ls {
         children.sort();
         let stat = self.stat.then_some(stat.into());
         Ok(session.out.show(&Children { path, children, stat })?)
+    }
+
+    /// Prints the lists that set the watches, so that a new znode is either printed or fires a watch.
+    async fn watch_subtree(&self, session: &mut Session) -> Result<()> {
+        let client = session.client()?;
+        let mut unvisited = vec![self.path.clone()];
+        while let Some(path) = unvisited.pop() {
+            let (is_top, listed) = (path == self.path, client.get_children_and_watch(&path).await);
+            let listed = if is_top { Some(listed.at(&path)?) } else { listed.unless_deleted(&path)? };
+            let Some((mut names, _, watch)) = listed else { continue };
+            session.events.on_children(&path, watch);
+            names.sort();
+            let children: Vec<_> = names.iter().map(|name| child(&path, name)).collect();
+            for path in is_top.then_some(&path).into_iter().chain(&children) {
+                session.out.show(&PathLine { path })?;
+            }
+            unvisited.extend(children.into_iter().rev());
+        }
+        Ok(())
     }
 }
 

@@ -10,9 +10,9 @@ use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, absolute};
 
 /// Size limit for a move, which is a single request. Servers accept up to 1 MiB.
-const MAX_BYTES: usize = 900 << 10;
-/// A generous estimate of an operation's size without paths, data and ACL.
-const BYTES_PER_ZNODE: usize = 100;
+const MAX_BYTES: usize = 1_000 << 10;
+/// Bytes of a check (85), a create (25) and a delete (17) in a multi, without paths, data and ACL.
+const BYTES_PER_ZNODE: usize = 127;
 
 /// Move a subtree atomically
 ///
@@ -40,8 +40,9 @@ impl Mv {
         let znodes: Vec<_> = subtree.by_level().collect();
         let data_bytes = znodes.iter().map(|znode| usize::try_from(znode.stat.data_length).unwrap_or(0));
         self.limit(data_bytes.sum::<usize>() + znodes.len() * BYTES_PER_ZNODE)?;
-        let contents = contents::read(&client, from, &znodes).await?;
-        self.limit(contents.iter().map(|content| self.bytes(content)).sum())?;
+        let contents = contents::Source::new(&client, from).read(&znodes).await?;
+        let prefixes = 2 * session.path_there(from).len() + session.path_there(to).len();
+        self.limit(contents.iter().map(|content| prefixes + Self::bytes(content)).sum())?;
         let mut numbers = SequenceNumbers::new(self.counters);
         contents.iter().for_each(|content| numbers.add(&absolute(&content.path, to), content.stat.as_ref()));
         numbers.check()?;
@@ -51,21 +52,24 @@ impl Mv {
             let options = CreateOptions::new(CreateMode::Persistent).acl(acl.clone());
             multi = multi.create(&absolute(path, to), data, options);
         }
-        // If any znode has changed since it was read, nothing is moved.
+        // The version of a delete would also match a znode that was created again with other data.
         for Content { path, stat, .. } in contents.iter().rev() {
-            let version = stat.map_or(Version::Any, |stat| Version::Exactly(stat.version));
-            multi = multi.delete(&absolute(path, from), version);
+            let (path, stat) = (absolute(path, from), stat.expect("a server's znodes have stats"));
+            multi = multi.check_unchanged(&path, &stat).delete(&path, Version::Any);
         }
         match multi.commit().await {
+            Err(Error::Multi { index, code, .. }) if index < contents.len() => {
+                let path = absolute(&contents[index].path, to);
+                Err(contents::name_missing_parent(&client, Failure::Refused { code, path }).await)
+            }
             Err(Error::Multi { index, code, .. }) => {
-                let path = match index.checked_sub(contents.len()) {
-                    None => absolute(&contents[index].path, to),
-                    Some(deleted) => absolute(&contents[contents.len() - 1 - deleted].path, from),
-                };
-                let changed = matches!(code, ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode);
-                Err(match changed && path.starts_with(from) {
-                    true => Failure::Message(format!("{path} was modified concurrently; nothing was moved")),
-                    false => contents::name_missing_parent(&client, Failure::Refused { code, path }).await,
+                let content = contents.iter().nth_back((index - contents.len()) / 2);
+                let path = absolute(content.map_or("/", |content| &content.path), from);
+                Err(match code {
+                    ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode => {
+                        Failure::Message(format!("{path} was modified concurrently; nothing was moved"))
+                    }
+                    _ => Failure::Refused { code, path },
                 })
             }
             done => {
@@ -75,10 +79,9 @@ impl Mv {
         }
     }
 
-    fn bytes(&self, content: &Content) -> usize {
+    fn bytes(content: &Content) -> usize {
         let acl: usize = content.acl.iter().map(|acl| acl.id.scheme.len() + acl.id.id.len() + 12).sum();
-        let paths = 2 * content.path.len() + self.from.len() + self.to.len();
-        paths + content.data.len() + acl + BYTES_PER_ZNODE
+        3 * content.path.len() + content.data.len() + acl + BYTES_PER_ZNODE
     }
 
     fn limit(&self, bytes: usize) -> Result<()> {

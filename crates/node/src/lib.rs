@@ -53,4 +53,7 @@ pub use recovery::{
 pub use rejoin::Rejoin;
 pub use server_lines::SERVER_LINES_FILE;
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};
-pub use startup::{DataDirState, DataPaths, SECRET_FILE, StartupHooks, StartupState, Uninitialized};
+pub use startup::{
+    DataDirState, DataPaths, HISTORY_FILE, RECENT_HISTORY_FILE, SECRET_FILE, SESSIONS_FILE, StartupHooks,
+    StartupState, Uninitialized,
+};

@@ -25,6 +25,12 @@ const UNINITIALIZED_FILE: &str = "unborn";
 /// File in the snapshot directory that holds the servers' shared secret. It is removed or set aside together with the
 /// data.
 pub const SECRET_FILE: &str = "quorum-secret";
+/// File in the snapshot directory that holds the event history.
+pub const HISTORY_FILE: &str = "history";
+/// File in the snapshot directory that holds the latest changes of the event history.
+pub const RECENT_HISTORY_FILE: &str = "history.recent";
+/// File in the snapshot directory that holds the session records.
+pub const SESSIONS_FILE: &str = "sessions";
 
 /// A server's data directories and log options.
 #[derive(Clone)]
@@ -263,12 +269,13 @@ impl DataPaths {
         }
     }
 
-    /// Removes the files left by an interrupted bootstrap, except the marker with the node id.
+    /// Removes the files of an interrupted bootstrap or of discarded data, except the marker with the node id.
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_leftover = |name: &String| {
                 [IDENTITY_FILE, SECRET_FILE, ONLY_MEMBER_FILE, RESTORED_FILE, CONFLICTS_FILE]
                     .contains(&name.as_str())
+                    || [HISTORY_FILE, RECENT_HISTORY_FILE, SESSIONS_FILE].contains(&name.as_str())
                     || [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };
             for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_leftover(name)) {
@@ -569,6 +576,22 @@ mod tests {
             }
         }
         assert_eq!(outcomes.len(), 2);
+    }
+
+    #[test]
+    fn events_and_session_records_are_discarded_only_with_the_data() {
+        for must_discard in [false, true] {
+            let disk = SimDisk::new(1);
+            server(&disk, "/log", 100).write_entries();
+            let mut next = Server { must_discard, ..server(&disk, "/log", 200) };
+            let dir = next.paths.data_dir.join(SUBDIRECTORY);
+            let records = [HISTORY_FILE, RECENT_HISTORY_FILE, SESSIONS_FILE].map(|name| dir.join(name));
+            for file in &records {
+                files::write(&disk, file, "of server 1").unwrap();
+            }
+            drop(next.start());
+            assert_eq!(records.map(|file| files::read(&disk, &file).unwrap().is_none()), [must_discard; 3]);
+        }
     }
 
     #[test]

@@ -46,8 +46,8 @@ impl HistoryFiles {
 
     fn within(dir: &Path) -> HistoryFiles {
         HistoryFiles {
-            whole: dir.join("history"),
-            recent: dir.join("history.recent"),
+            whole: dir.join(ostler_node::HISTORY_FILE),
+            recent: dir.join(ostler_node::RECENT_HISTORY_FILE),
             saved: 0,
             attempted: Instant::now(),
         }

@@ -25,7 +25,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 const FINDINGS_EVERY: Duration = Duration::from_secs(1);
 const BYTES_PER_SECOND: u64 = 200_000;
 /// Name of the file.
-pub const FILE: &str = "sessions";
+pub const FILE: &str = ostler_node::SESSIONS_FILE;
 /// Size limit for reading the file, in bytes. The configurable maximum of 100,000 closed sessions takes at most 130 MB,
 /// and half a million live sessions fit into the rest. A larger file was not written by the server and must not exhaust
 /// its memory.

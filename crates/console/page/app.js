@@ -20,7 +20,7 @@ import { Tenants } from "./tenants.js";
 import { Tree } from "./tree.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { Overview as Facts, WhoAmI } from "./types.d.ts" */
+/** @import { Member, Overview as Facts, WhoAmI } from "./types.d.ts" */
 
 /** @type {[string, string][]} */
 const VIEWS = [
@@ -183,7 +183,7 @@ function Theme() {
  */
 function UnreachableBanner({ last }) {
   const others = (last?.members ?? []).filter(({ id, state }) => id !== last?.server && state !== "unreachable");
-  const hosts = new Set(others.map(({ address = "" }) => address.replace(/:\d+$/, "")));
+  const hosts = new Set(others.map(urlHost));
   const elsewhere = [...hosts].filter((host) => host && !LOCAL.test(host));
   const at = (/** @type {string} */ host) => `${location.protocol}//${host}:${location.port}${location.pathname}${location.hash}`;
   return html`<div class="silence" role="alert">
@@ -193,6 +193,12 @@ function UnreachableBanner({ last }) {
       ${elsewhere.length > 0 && html` Try the console on another server: ${elsewhere.map((host) => html` <a href=${at(host)}>${host}</a>`)}`}
     </p>
   </div>`;
+}
+
+/** Returns a member's host as URLs have it. @param {Member} member */
+function urlHost({ address, host = "" }) {
+  if (address) return address.replace(/:\d+$/, "");
+  return host.includes(":") && !host.startsWith("[") ? `[${host}]` : host;
 }
 
 /** Loopback and wildcard addresses, which are useless as links in a remote browser. */

@@ -48,7 +48,7 @@ export function Node({ member }) {
 
 /** @param {{ member: Member, now: number, isThis: boolean, downSince?: number }} properties */
 function Row({ member, now, isThis, downSince }) {
-  const { id, state, address, trouble } = member;
+  const { id, state, host, address = host, trouble } = member;
   const serves = state === "serving";
   return html`<tr class=${trouble ? "warning" : LEVELS[state]}>
     <th scope="row">

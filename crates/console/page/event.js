@@ -28,11 +28,19 @@ export const KINDS = {
   connections_refused: "Connections refused",
   client_slowed: "Client slowed",
   tenant_refused: "Tenant at a limit",
+  requests_denied: "Requests denied",
+  limit_approaching: "Limit approaching",
+  configuration_problem: "Configuration problem",
   backup_failed: "Backup failed",
   membership_changed: "Membership changed",
   upgraded: "Upgraded",
   repaired: "Repaired",
 };
+
+/** Kinds that can last for weeks without affecting the service. */
+export const ADVANCE_WARNINGS = ["limit_approaching", "configuration_problem"];
+/** Kinds whose summaries quote paths and identities, in which backticks are not markup. */
+const VERBATIM = ["limit_approaching", "requests_denied"];
 
 /** @type {Record<string, string>} */
 const RECOVERY = { recovered: "Recovered", partial: "Partly recovered", not_recovered: "Not recovered", unknown: "Recovery unknown" };
@@ -62,7 +70,7 @@ export function EventList({ events, now, isBrief = false }) {
         <a href=${toEventsAround(at_ms)}><${Timestamp} at=${at_ms} /></a>
         <${StatusIcon} level=${level} />
         <div>
-          <p class=${level === "info" ? "" : "summary"}><${Prose} text=${summary} source=${loss} /></p>
+          <p class=${level === "info" ? "" : "summary"}><${VERBATIM.includes(kind) ? UserText : Prose} text=${summary} source=${loss} /></p>
           ${loss && html`<${Loss} loss=${loss} isBrief=${isBrief} isExplained=${!isBrief && event === newestLoss} />`}
           ${kind !== "sessions_lost" && html`<${Duration} event=${event} now=${now} />`}
           ${

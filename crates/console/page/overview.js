@@ -1,18 +1,19 @@
-// Overview: health, servers, the latest events, recent metrics and lost sessions.
+// Overview: health, approaching limits, servers, the latest events, recent metrics and lost sessions.
 import { useState } from "./vendor/hooks.js";
 import { useResource } from "./api.js";
 import { Ensemble } from "./ensemble.js";
-import { EventList } from "./event.js";
+import { ADVANCE_WARNINGS, EventList } from "./event.js";
 import { Findings } from "./findings.js";
 import { bytes, count, duration, fullTimestamp, moment, plural, sentence } from "./format.js";
 import { html } from "./html.js";
+import { Limits } from "./limits.js";
 import { Losses } from "./losses.js";
 import { Loading, Prose, StatusIcon, useTitle } from "./parts.js";
 import { Rates } from "./rates.js";
 import { to, toServer } from "./route.js";
 
 /** @import { Resource } from "./api.js" */
-/** @import { EnsembleEvent, Events, Overview as Facts, Sessions } from "./types.d.ts" */
+/** @import { EnsembleEvent, Events, Limit, Overview as Facts, Problem, Sessions } from "./types.d.ts" */
 
 /** Number of events listed. */
 const EVENTS = 6;
@@ -23,7 +24,9 @@ const [MIN_HEADLINE, MAX_HEADLINE] = [20, 90];
 
 /** @param {{ overview: Facts, isOutdated: boolean }} properties `isOutdated`: the server no longer responds */
 export function Overview({ overview, isOutdated }) {
-  const { health, members, now_ms } = overview;
+  const { health, limits = [], members, now_ms } = overview;
+  // During an incident, the servers and events need the first screen.
+  const areLimitsFirst = health.problems.some((problem) => problem.text === health.summary && isAbout(limits, problem));
   /** @type {Resource<Events>} */
   const events = useResource("events", { everyMs: 3_000 });
   useTitle(isOutdated ? "Not responding" : health.level === "ok" ? "Healthy" : health.summary.replaceAll("`", ""));
@@ -31,8 +34,9 @@ export function Overview({ overview, isOutdated }) {
     ${
       isOutdated
         ? html`<h1 class="last-known">Last known state, at ${moment(now_ms)}: <${Prose} text=${health.summary} /></h1>`
-        : html`<${HealthSummary} health=${health} />`
+        : html`<${HealthSummary} health=${health} limits=${limits} areLimitsFirst=${areLimitsFirst} />`
     }
+    ${areLimitsFirst && html`<${Limits} limits=${limits} />`}
     <div class="situation">
       <section aria-label="Servers and clients">
         <${Ensemble} overview=${overview} events=${events.data?.events} />
@@ -44,21 +48,30 @@ export function Overview({ overview, isOutdated }) {
         <${Rates} events=${events.data?.events} />
       </section>
     </div>
+    ${!areLimitsFirst && html`<${Limits} limits=${limits} />`}
     <${Losses} />
     <${Totals} overview=${overview} isBehind=${members.find(({ id }) => id === overview.server)?.state !== "serving"} />
   `;
 }
 
-/** @param {{ health: Facts["health"] }} properties */
-function HealthSummary({ health }) {
+/**
+ * Each kind of limit has one problem, with the same remedy.
+ * @param {Limit[]} limits
+ * @param {Problem} problem
+ */
+const isAbout = (limits, problem) => limits.some(({ remedy }) => remedy === problem.remedy);
+
+/** @param {{ health: Facts["health"], limits: Limit[], areLimitsFirst: boolean }} properties */
+function HealthSummary({ health, limits, areLimitsFirst }) {
   const [isAll, showAll] = useState(false);
   const { level, summary, problems } = health;
   const worst = problems.find(({ text }) => text === summary);
-  const others = problems.filter((problem) => problem !== worst);
+  const others = problems.filter((problem) => problem !== worst && !isAbout(limits, problem));
+  const worstLimit = !areLimitsFirst && problems.find((problem) => isAbout(limits, problem));
   // The end of a long summary is evidence, such as the error of a connection.
   const cut = summary.length > MAX_HEADLINE ? summary.indexOf(": ", MIN_HEADLINE) : -1;
   const [headline, evidence] = cut < 0 ? [summary, ""] : [`${summary.slice(0, cut)}.`, sentence(summary.slice(cut + 2))];
-  const advice = `${evidence} ${worst?.remedy ?? ""}`.trim();
+  const advice = `${evidence} ${areLimitsFirst ? "" : (worst?.remedy ?? "")}`.trim();
   const shown = isAll || others.length <= PROBLEMS + 1 ? others : others.slice(0, PROBLEMS);
   return html`<section class="verdict ${level}">
     <${StatusIcon} level=${level} />
@@ -66,7 +79,7 @@ function HealthSummary({ health }) {
       <div role="status"><h1><${Prose} text=${headline} /></h1></div>
       ${advice && html`<p class="remedy"><${Prose} text=${advice} /></p>`}
       ${
-        others.length > 0 &&
+        (others.length > 0 || worstLimit) &&
         html`<ul>
           ${shown.map(
             ({ level: its, server, text, remedy }) => html`<li key=${text.replace(/[\d,.]+/g, "") + server}>
@@ -80,6 +93,13 @@ function HealthSummary({ health }) {
           ${
             shown.length < others.length &&
             html`<li><button type="button" class="quiet" onClick=${() => showAll(true)}>${plural(others.length - shown.length, "more problem")}</button></li>`
+          }
+          ${
+            worstLimit &&
+            html`<li>
+              <${StatusIcon} level=${worstLimit.level} />
+              <button type="button" class="link" onClick=${() => document.getElementById("limits")?.focus()}>${plural(limits.length, "approaching limit")}</button>
+            </li>`
           }
         </ul>`
       }
@@ -106,7 +126,7 @@ function ClientFaults({ sessions }) {
 function mostImportant(events) {
   const first = [
     ...events.filter(({ kind, level }) => kind === "sessions_lost" && level !== "info").slice(0, 2),
-    ...events.filter(({ is_ongoing }) => is_ongoing),
+    ...events.filter(({ kind, is_ongoing }) => is_ongoing && !ADVANCE_WARNINGS.includes(kind)),
     ...events.filter(({ kind }) => kind === "sessions_lost").slice(0, 1),
     ...events
       .slice(0, 3 * EVENTS)

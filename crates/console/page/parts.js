@@ -112,8 +112,8 @@ function HowToGetRights() {
     <p>
       On a server's machine, root or the owner of its data directory can run <code>ostler session list</code>,${" "}
       <code>ostler session explain</code> and <code>ostler events</code> without a login. For this page, add a user or your network to${" "}
-      <code>ostler.admins</code> in each <code>zoo.cfg</code>, such as <code>ostler.admins=ip:10.0.0.0/24</code>, and restart the servers one at
-      a time.
+      <code>ostler.admins</code> in each <code>zoo.cfg</code>, such as <code>ostler.admins=ip:10.0.0.0/24</code>. The servers reload it
+      ${" "}within seconds.
     </p>
   </details>`;
 }

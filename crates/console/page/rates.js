@@ -2,7 +2,7 @@
 import { useState } from "./vendor/hooks.js";
 import { useResource } from "./api.js";
 import { TimeAxis, ValueAxis, roundUp, xOf } from "./chart.js";
-import { endOf, kindLabel } from "./event.js";
+import { ADVANCE_WARNINGS, endOf, kindLabel } from "./event.js";
 import { count, measure, second } from "./format.js";
 import { html } from "./html.js";
 import { Loading, PartialResults, useWidth } from "./parts.js";
@@ -47,7 +47,9 @@ export function Rates({ events = [], server }) {
   const from = Math.max(now - WINDOW_MS, Math.min(oldest, now - MIN_WINDOW_MS));
   const marks = events.filter(
     (event) =>
-      endOf(event, now) >= from && (event.level !== "info" || event.kind === "leader_elected" || event.until_ms || event.is_ongoing),
+      endOf(event, now) >= from &&
+      !ADVANCE_WARNINGS.includes(event.kind) &&
+      (event.level !== "info" || event.kind === "leader_elected" || event.until_ms || event.is_ongoing),
   );
   const at = hovered ?? now;
   const under = hovered === null ? [] : marks.filter((event) => event.at_ms - 3 * every <= at && at <= endOf(event, now) + 3 * every);

@@ -104,7 +104,7 @@ const shown = (value, format) => (value === undefined ? undefined : format(value
 
 /** @param {{ member: Member, now: number }} properties */
 function Process({ member, now }) {
-  const { id, address, version, up_since_ms, connections, outstanding, latency_avg_ms, latency_max_ms = 0 } = member;
+  const { id, host, address = host, version, up_since_ms, connections, outstanding, latency_avg_ms, latency_max_ms = 0 } = member;
   return html`<${Facts} name="Process" facts=${[
     ["Address", shown(address, (text) => html`<span class="code"><${UserText} text=${text} /></span>`)],
     ["Version", version],

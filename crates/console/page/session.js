@@ -102,7 +102,8 @@ function Details({ session }) {
   const { ephemerals = 0, ephemeral_paths: paths = [] } = life.end ?? session;
   const others = ephemerals - paths.length;
   return html`<dl class="facts">
-    <dt>Client</dt><dd class="code">${life.end?.peer ?? last?.peer ?? "unknown"}${last?.identities && html` <${UserText} text=${last.identities} />`}</dd>
+    <dt>Client</dt><dd class="code">${life.end?.peer ?? last?.peer ?? "unknown"}</dd>
+    ${last?.identities && html`<dt>Identity</dt><dd class="code"><${UserText} text=${last.identities} /></dd>`}
     ${last?.is_proxied && html`<dt>Route</dt><dd>through a proxy, which moves the session between servers</dd>`}
     <dt>Server</dt><dd><a href=${toServer(life.owner)}>server ${life.owner}</a></dd>
     <dt>Timeout</dt><dd>${duration(life.timeout_ms)}</dd>

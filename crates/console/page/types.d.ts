@@ -7,6 +7,7 @@ export type Member = {
   id: number;
   role: "participant" | "observer";
   address?: string;
+  host?: string;
   state: "serving" | "not_serving" | "unreachable" | "connected";
   reason?: string;
   error?: string;
@@ -29,10 +30,27 @@ export type Member = {
 export type Link = { from: number; to: number; connected: boolean };
 export type Problem = { level: Level; server?: number; text: string; remedy?: string };
 
+export type Limit = {
+  kind: string;
+  title: string;
+  servers: number[];
+  path?: string;
+  session?: string;
+  client?: string;
+  identity?: string;
+  is_redacted?: boolean;
+  left: number;
+  unit: string;
+  seconds_left?: number;
+  text: string;
+  remedy: string;
+};
+
 export type Overview = {
   now_ms: number;
   server: number;
   health: { level: Level; summary: string; problems: Problem[] };
+  limits?: Limit[];
   members: Member[];
   links: Link[];
   rates: {

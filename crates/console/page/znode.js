@@ -121,8 +121,8 @@ function Stat({ znode: { path, stat } }) {
     <div><dt>Modified</dt><dd><${Timestamp} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
     <div><dt>Created</dt><dd><${Timestamp} at=${stat.ctime_ms} /> <small class="code">${stat.czxid}</small></dd></div>
     <div><dt>Version</dt><dd>${stat.version} <small>aversion ${stat.aversion}, cversion ${stat.cversion}</small></dd></div>
-    <div><dt>Children</dt><dd>${count(stat.num_children)}${" "}
-      <small><a href=${to("sessions", { show: "all", text: path })}>sessions with ephemerals here</a></small></dd></div>
+    <div><dt>Children</dt><dd>${count(stat.num_children)}</dd></div>
+    <div><dt>Sessions</dt><dd><a href=${to("sessions", { show: "all", text: path })}>Search for owners of ephemerals</a></dd></div>
   </dl>`;
 }
 

@@ -42,7 +42,7 @@ macro_rules! embedded {
 static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
     let embedded = embedded![
         "api.js" "app.js" "changes.js" "chart.js" "data.js" "deletion.js" "diff.js" "edit.js" "ensemble.js" "event.js" "events.js"
-        "findings.js" "format.js" "hot.js" "load.js" "lock.js"
+        "findings.js" "format.js" "hot.js" "limits.js" "load.js" "lock.js"
         "history.js" "html.js" "icon.svg" "index.html" "login.js" "losses.js" "members.js" "overview.js" "parts.js" "period.js" "rates.js"
         "route.js" "server.js" "session.js" "sessions.js" "store.js" "style.css" "tenants.js" "theme.js" "tree.js" "vanished.js"
         "vendor/diff-array.js" "vendor/diff-base.js" "vendor/diff-yield.js" "vendor/hooks.js" "vendor/htm.js" "vendor/mono.woff2"

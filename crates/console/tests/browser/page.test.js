@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
 import { launch, openPage } from "./browser.js";
+import { LIMITS, LIMIT_PROBLEMS, LONG_PATH, SUBJECT } from "./mock/limits.js";
 import { startMock } from "./mock/server.js";
 import { VANISHED } from "./mock/sessions.js";
 import { STRANGE } from "./mock/tree.js";
@@ -111,6 +112,105 @@ test("in an outage the servers are on the first screen, below one statement", as
     }
   }
   assert.deepEqual(errors, []);
+});
+
+/**
+ * @param {Page} page
+ * @param {string} name the title of a kind of limit
+ */
+async function limitsOf(page, name) {
+  const list = page.getByRole("list", { name });
+  await list.waitFor();
+  return (await list.getByRole("listitem").allInnerTexts()).map((text) => text.replace(/\s+/g, " "));
+}
+
+test("limits are grouped by kind, with links, names as text, and each remedy once", async () => {
+  const { page, errors } = await open({ scenario: "limits" });
+  const client = "0x10000003a0b0010 10.1.7.4:51234";
+  for (const [title, entries] of Object.entries({
+    "Sequence numbers": ["/queue 1,204,000 left 3 h 12 min at this rate"],
+    "List of children": [
+      `${LONG_PATH} 51 KiB left 2 d 4 h at this rate`,
+      "/jobs/shard-1 117 KiB left",
+      "/jobs/shard-2 137 KiB left",
+      "3 more",
+    ],
+    "Silence of a client": [`${client} x509:${SUBJECT} server 2 0.9 s short of the timeout`],
+    "Server certificate": ["server 3 expires in 2 d"],
+    "Old password": [`${client} sasl:ann server 2 A client logged in with a password that has changed.`],
+  })) {
+    assert.deepEqual(await limitsOf(page, title), entries);
+  }
+  for (const { remedy = "" } of LIMIT_PROBLEMS) assert.equal(await page.getByText(remedy.replaceAll("`", "")).count(), 1, remedy);
+  assert.equal(await page.locator(".verdict").innerText(), LIMIT_PROBLEMS[0]?.text);
+  const limits = page.locator(".verdict + .limits");
+  await limits.getByRole("button", { name: "3 more" }).click();
+  assert.equal(await limits.getByRole("link", { name: "/jobs/shard-5" }).getAttribute("href"), "#/tree?path=/jobs/shard-5");
+  for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
+    await page.emulateMedia({ colorScheme });
+    assert.deepEqual(await violationsOf(page, ["wcag2a", "wcag2aa", "best-practice"]), [], colorScheme);
+  }
+  await limits.getByRole("link", { name: "0x10000003a0b0010" }).first().click();
+  await page.getByRole("heading", { level: 1, name: "0x10000003a0b0010" }).waitFor();
+  assert.deepEqual(errors, []);
+});
+
+test("hidden names of limits appear after a login", async () => {
+  const { page, mock } = await open({ scenario: "limits", expectErrors: true });
+  mock.state.world.isLocked = true;
+  await page.reload();
+  assert.deepEqual(await limitsOf(page, "Silence of a client"), ["Name hidden 0.9 s short of the timeout"]);
+  const login = page.locator(".limits").getByRole("button", { name: "log in" });
+  await login.click();
+  await page.getByLabel("User").fill("alice");
+  await page.getByRole("dialog").getByLabel("Password").fill("secret");
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "/queue" }).waitFor();
+  assert.equal(await login.count(), 0);
+});
+
+test("limits come after an outage, and an empty or absent list shows nothing", async () => {
+  const { page, mock } = await open({ scenario: "outage" });
+  const { scenario } = mock.state.world;
+  await page.locator(".ensemble").waitFor();
+  assert.equal(await page.getByText("approaching limit").count(), 0);
+  const { problems } = scenario;
+  const expired = LIMITS.map((limit) => (limit.unit === "seconds" ? { ...limit, left: -60, text: "It has expired." } : limit));
+  Object.assign(scenario, { limits: expired, problems: [...problems, ...LIMIT_PROBLEMS] });
+  await page.getByRole("button", { name: "10 approaching limits" }).click();
+  await page.locator(".situation + .limits:focus").waitFor();
+  assert.deepEqual(await limitsOf(page, "Server certificate"), ["server 3 It has expired."]);
+  assert.deepEqual(await page.locator(".verdict summary").allInnerTexts(), ["Server 1: the disk of dataDir is 93 % full."]);
+  assert.match(await page.locator(".verdict .remedy").innerText(), /^Writes need 3 of 5/);
+  Object.assign(scenario, { limits: [], problems });
+  await page.locator(".limits").waitFor({ state: "detached" });
+});
+
+test("denied requests quote names verbatim, and advance warnings do not cover the charts", async () => {
+  const { page } = await open({ scenario: "limits" });
+  await page.locator(".events").getByText(`x509:${SUBJECT} for ${LONG_PATH}.`).waitFor();
+  assert.deepEqual(await page.locator(".events code").allInnerTexts(), ["ssl.keyStore.location"]);
+  assert.equal((await page.locator(".legend > span:has(.mark)").innerText()).trim(), "requests denied");
+});
+
+test("a session is found by the subject of its certificate, and shows it in full", async () => {
+  const { page } = await open({ scenario: "limits", at: `#/sessions?${new URLSearchParams({ text: SUBJECT })}` });
+  await page.getByRole("row").filter({ hasText: SUBJECT }).first().getByRole("link").click();
+  assert.equal(await page.locator("dt:text-is('Identity') + dd").innerText(), `x509:${SUBJECT}`);
+});
+
+test("servers without a plaintext port are shown and linked by their hosts", async () => {
+  const { page, mock } = await open({ scenario: "limits", at: "#/servers/1", expectErrors: true });
+  await page.locator(".facts").getByText("zk1.example.com").waitFor();
+  await visit(page, "#/");
+  assert.deepEqual(await page.locator(".ensemble .address").allInnerTexts(), mock.state.world.scenario.tlsHosts);
+  await mock.stop();
+  assert.equal(await page.locator(".silence a").last().getAttribute("href"), `http://[2001:db8::3]:${mock.port}/console/#/`);
+});
+
+test("the number of children does not read as a number of sessions", async () => {
+  const { page } = await open({ scenario: "lone", at: "#/tree?path=/queue" });
+  assert.equal(await page.locator("dt:text-is('Children') + dd").innerText(), "3,000");
 });
 
 test("the load view shows who is slowed and why, with names as text", async () => {
@@ -632,14 +732,28 @@ test("every view is accessible, in light and dark", async () => {
   }
 });
 
-test("no view is wider than a phone or a small window", async () => {
-  for (const width of [390, 1024]) {
-    const { page } = await open({ options: { viewport: { width, height: 800 } } });
-    for (const view of [...VIEWS, `#/tree?${new URLSearchParams({ path: `/strange/${STRANGE.at(-1)}` })}`]) {
+test("no view is wider than a phone or a small window, also with long names", async () => {
+  const strange = `#/tree?${new URLSearchParams({ path: `/strange/${STRANGE.at(-1)}` })}`;
+  const tooWide = [];
+  for (const [scenario, views] of Object.entries({ storm: [...VIEWS, strange], limits: ["#/", "#/events", "#/servers/2"] })) {
+    const { page, mock } = await open({ scenario });
+    mock.state.world.isLoggedIn = true;
+    if (scenario === "limits") mock.state.world.user = { scheme: "x509", id: SUBJECT };
+    for (const session of mock.state.world.sessions) session.identities = `x509:${SUBJECT}`;
+    for (const view of views) {
       await visit(page, view);
-      const excess = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
-      assert.equal(excess, 0, `${view} at ${width}`);
+      await page.locator(".who").waitFor();
+      for (const width of [320, 360, 390, 768, 1024]) {
+        await page.setViewportSize({ width, height: 800 });
+        const excess = await page.evaluate(async () => {
+          // Charts adapt to a new width in the next frame.
+          await new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));
+          return document.documentElement.scrollWidth - document.documentElement.clientWidth;
+        });
+        if (excess) tooWide.push(`${scenario} ${view} at ${width}: ${excess}`);
+      }
     }
-    await mock?.stop();
+    await mock.stop();
   }
+  assert.deepEqual(tooWide, []);
 });

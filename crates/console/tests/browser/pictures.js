@@ -22,6 +22,7 @@ const VIEWS = {
   vanished: "#/tree?path=/brokers/ids/1",
   load: "#/load",
   hot: "#/hot",
+  tenants: "#/tenants",
   members: "#/members",
 };
 

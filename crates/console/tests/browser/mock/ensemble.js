@@ -1,6 +1,7 @@
 // Server states of the mock for each scenario.
+import { LIMITS, LIMIT_PROBLEMS, LONG_PATH, SUBJECT } from "./limits.js";
 
-/** @import { EnsembleEvent, History, Member, MemberLine, Overview, Problem, ServerDetail } from "../../../page/types.d.ts" */
+/** @import { EnsembleEvent, History, Limit, Member, MemberLine, Overview, Problem, ServerDetail } from "../../../page/types.d.ts" */
 /** @import { Loss } from "./sessions.js" */
 
 const MINUTE = 60_000;
@@ -8,7 +9,7 @@ const TIMED_OUT = "request to server 2 failed: the handshake timed out after two
 
 /**
  * @typedef {{ servers: number, observers?: number, down?: number[], frozen?: number, live: number, losses: (now: number) => Loss[], problems: Problem[],
- *   events?: (now: number) => Omit<EnsembleEvent, "id">[] }} Scenario
+ *   limits?: Limit[], tlsHosts?: string[], events?: (now: number) => Omit<EnsembleEvent, "id">[] }} Scenario
  * @typedef {{ scenario: Scenario, events: EnsembleEvent[] }} Past
  */
 
@@ -167,6 +168,39 @@ export const SCENARIOS = {
     losses: () => [],
     problems: [{ level: "warning", server: 2, text: `Server 2 did not report its status: ${TIMED_OUT}.`, remedy: "Check its host." }],
   },
+  limits: {
+    servers: 3,
+    tlsHosts: ["zk1.example.com", "zk2.zookeeper.production.example.com", "2001:db8::3"],
+    live: 500,
+    losses: () => [],
+    limits: LIMITS,
+    problems: LIMIT_PROBLEMS,
+    events: (now) => [
+      {
+        kind: "requests_denied",
+        level: "warning",
+        at_ms: now - 3 * MINUTE,
+        servers: [2],
+        summary: `Server 2 denied 200 requests, the last one of x509:${SUBJECT} for ${LONG_PATH}.`,
+      },
+      {
+        kind: "configuration_problem",
+        level: "warning",
+        at_ms: now - 50 * MINUTE,
+        until_ms: now - 5 * MINUTE,
+        servers: [3],
+        summary: "Server 3 could not start again: the file in `ssl.keyStore.location` is missing.",
+      },
+      {
+        kind: "limit_approaching",
+        level: "warning",
+        at_ms: now - 90 * MINUTE,
+        is_ongoing: true,
+        servers: [1],
+        summary: "/queue is running out of sequence numbers.",
+      },
+    ],
+  },
   calm: { servers: 3, live: 12_651, losses: () => [], problems: [] },
   lone: { servers: 1, live: 0, losses: () => [], problems: [] },
   many: { servers: 7, observers: 2, down: [5], live: 500, losses: (now) => storm(now).slice(3), problems: [] },
@@ -176,11 +210,12 @@ export const SCENARIOS = {
 const wave = (at, of) => of * (1 + 0.12 * Math.sin(at / 40_000) + 0.05 * Math.sin(at / 7_300) + 0.03 * Math.sin(at / 2_100));
 
 /** @param {Scenario} scenario @param {number} now @returns {Member[]} */
-function members({ servers, observers = 0, down = [], frozen, live }, now) {
+function members({ servers, observers = 0, down = [], frozen, live, tlsHosts }, now) {
   return Array.from({ length: servers + observers }, (_, at) => {
     const id = at + 1;
-    /** @type {Pick<Member, "id" | "role" | "address">} */
-    const base = { id, role: at < servers ? "participant" : "observer", address: `10.0.0.${id}:2181` };
+    const host = tlsHosts?.[at] ?? `10.0.0.${id}`;
+    /** @type {Pick<Member, "id" | "role" | "host" | "address">} */
+    const base = { id, role: at < servers ? "participant" : "observer", host, address: tlsHosts ? undefined : `${host}:2181` };
     if (down.includes(id)) return { ...base, state: "unreachable", error: "not connected" };
     if (id === frozen) return { ...base, state: "connected", reason: TIMED_OUT };
     if (down.length > servers / 2)
@@ -225,6 +260,7 @@ export function overview(scenario, now) {
       summary: worst?.text ?? (all.length > 1 ? `Healthy: ${all.length} of ${all.length} servers are up.` : "Healthy: the server is up."),
       problems: scenario.problems,
     },
+    limits: scenario.limits,
     members: all,
     links,
     rates: {

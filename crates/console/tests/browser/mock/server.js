@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, listEvents, overview, serverDetail } from "./ensemble.js";
+import { SUBJECT, withoutNames } from "./limits.js";
 import { load } from "./load.js";
 import { lock } from "./lock.js";
 import { eventsOfLosses, sessionDetail, listLosses, listSessions, makeSessions, withoutClients } from "./sessions.js";
@@ -47,6 +48,7 @@ class MockState {
     this.isLocked = false;
     this.deleteBatchSize = Infinity;
     this.isLoggedIn = false;
+    this.user = { scheme: "digest", id: "alice" };
     /** Log of the requested resources. @type {string[]} */
     this.requested = [];
   }
@@ -69,7 +71,10 @@ function requireLogin(world) {
 
 /** @type {Record<string, (world: MockState, query: URLSearchParams, body: any) => unknown>} */
 const RESOURCES = {
-  "GET overview": (world) => overview(world.scenario, Date.now()),
+  "GET overview": (world) => {
+    const all = overview(world.scenario, Date.now());
+    return world.isLocked && !world.isLoggedIn ? { ...all, limits: all.limits?.map(withoutNames) } : all;
+  },
   "GET history": (world) => history(world, Date.now()),
   "GET events": (world, query) => {
     const page = listEvents(world, query, Date.now());
@@ -79,7 +84,7 @@ const RESOURCES = {
   },
   "GET whoami": (world) => ({
     server: 1,
-    identities: [{ scheme: "ip", id: "127.0.0.1" }, ...(world.isLoggedIn ? [{ scheme: "digest", id: "alice" }] : [])],
+    identities: [{ scheme: "ip", id: "127.0.0.1" }, ...(world.isLoggedIn ? [world.user] : [])],
     is_logged_in: world.isLoggedIn,
     is_super: false,
     may: { sessions: !world.isLocked, end_sessions: true, change_members: true },
@@ -215,7 +220,13 @@ const RESOURCES = {
     const kafka = { name: "kafka", subtree: "/kafka", weight: 3, identities: ["sasl:kafka"], networks: [], limits: {}, used, warnings: [] };
     const warnings = ["Above the limit on znodes: 120400 of 100000. They are kept, but more are refused."];
     const ci = { ...kafka, name: "ci", subtree: "/ci", identities: [], limits: { znodes: 100_000, writes_per_s: 500 }, warnings };
-    return { total: 2, may_change: true, tenants: [ci, kafka] };
+    const long = {
+      ...kafka,
+      name: "production_eu_central_1_analytics_replicated_tables",
+      subtree: "/clickhouse",
+      identities: [`x509:${SUBJECT}`],
+    };
+    return { total: 3, may_change: true, tenants: [ci, kafka, long] };
   },
   "GET members": (world) => ({
     version: "100000003",

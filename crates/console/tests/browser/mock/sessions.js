@@ -1,18 +1,11 @@
 // Generates the mock's live, closed and lost sessions.
+import { SUBJECT } from "./limits.js";
 import { random } from "./random.js";
 
 /** @import { EnsembleEvent, Finding, Life, LossEvent, Losses, Recovery, Session, Sessions } from "../../../page/types.d.ts" */
 
 const MINUTE = 60_000;
-const USERS = [
-  "digest:alice",
-  "digest:billing",
-  "sasl:kafka/broker@EXAMPLE.COM",
-  "x509:CN=clickhouse,O=Data",
-  undefined,
-  undefined,
-  undefined,
-];
+const USERS = ["digest:alice", "digest:billing", "sasl:kafka/broker@EXAMPLE.COM", `x509:${SUBJECT}`, undefined, undefined, undefined];
 
 /** @param {number} number */
 const idOf = (number) => `0x10000003a0b${number.toString(16).padStart(4, "0")}`;

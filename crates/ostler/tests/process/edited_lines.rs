@@ -119,8 +119,10 @@ fn lines_that_differed_before_an_upgrade_are_followed_only_on_request() {
     ensemble.form(&[1, 2, 3], NO_RECONFIG);
     let records = [1, 2].map(|id| (id, ensemble.data_dir(id).join("ostler-server-lines")));
     for (id, record) in &records {
+        ensemble.stop(*id);
         fs::remove_file(record).unwrap();
-        restart_with(&mut ensemble, *id, &[1, 2]);
+        start_with(&mut ensemble, *id, &[1, 2], NO_RECONFIG);
+        ensemble.wait_for_mode(*id, &SERVING);
     }
     for (id, _) in &records {
         wait_for_srvr(&ensemble, *id, "empty the file ostler-server-lines");

@@ -38,6 +38,7 @@
 //! ```
 
 mod client;
+mod credential;
 mod digest_md5;
 mod failure;
 #[cfg(feature = "gssapi")]
@@ -48,6 +49,7 @@ mod section;
 mod server;
 
 pub use client::{ClientSession, ClientStep, Credentials};
+pub use credential::Credential;
 pub use digest_md5::Nonce;
 pub use failure::Failure;
 pub use section::SectionError;

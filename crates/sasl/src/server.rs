@@ -8,7 +8,7 @@ use crate::digest_md5::{self, Nonce, server::Users};
 use crate::gssapi;
 use crate::jaas::Section;
 use crate::principal::PrincipalRules;
-use crate::{Failure, SectionError};
+use crate::{Credential, Failure, SectionError};
 
 /// The SASL mechanism of a server. All clients use the same one, because ZooKeeper's protocol has no negotiation.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ enum Exchange {
     #[cfg(feature = "gssapi")]
     Gssapi(gssapi::server::Exchange),
     /// With the [lifetime](ServerSession::lifetime).
-    Ended(Option<Duration>),
+    Ended(Option<Duration>, Credential),
 }
 
 impl Mechanism {
@@ -70,12 +70,9 @@ impl Mechanism {
         if section.kerberos().is_some() {
             return Mechanism::kerberos(section, rules);
         }
-        let mut users = Users::of(section);
+        let users = Users::of(section, settings.super_password.as_deref());
         if users.is_empty() {
             return Err(SectionError::NoUsers { section: section.name.clone() });
-        }
-        if let Some(password) = settings.super_password.as_deref().filter(|_| users.contains("super")) {
-            users.set("super", password);
         }
         Ok(Mechanism(Kind::DigestMd5(Arc::new(users))))
     }
@@ -105,13 +102,23 @@ impl Mechanism {
         !matches!(self.0, Kind::DigestMd5(_))
     }
 
-    /// Returns a secret value that changes with a user's password, or `None` if the user cannot log in. It is empty for Kerberos.
+    /// Returns the credentials with which a user can log in, the current one first.
     #[doc(hidden)]
-    pub fn credential(&self, user: &str) -> Option<&[u8]> {
+    pub fn credentials(&self, user: &str) -> Vec<Credential> {
         match &self.0 {
-            Kind::DigestMd5(users) => users.key(user).map(|key| &key[..]),
+            Kind::DigestMd5(users) => users.keys(user).map(|key| Credential(Some(key))).collect(),
             #[cfg(feature = "gssapi")]
-            Kind::Gssapi(_) => Some(&[]),
+            Kind::Gssapi(_) => vec![Credential::default()],
+        }
+    }
+
+    /// Returns a secret value that changes with any user or password.
+    #[doc(hidden)]
+    pub fn all_credentials(&self) -> Vec<u8> {
+        match &self.0 {
+            Kind::DigestMd5(users) => users.all_keys(),
+            #[cfg(feature = "gssapi")]
+            Kind::Gssapi(_) => gssapi::NAME.into(),
         }
     }
 
@@ -152,12 +159,23 @@ impl ServerSession {
             Exchange::DigestMd5(exchange) => exchange.step(token),
             #[cfg(feature = "gssapi")]
             Exchange::Gssapi(exchange) => exchange.step(token),
-            Exchange::Ended(_) => Err(Failure::AfterEnd),
+            Exchange::Ended(..) => Err(Failure::AfterEnd),
         };
         if !matches!(step, Ok(Step::Continue(_))) {
-            self.0 = Exchange::Ended(self.lifetime());
+            self.0 = Exchange::Ended(self.lifetime(), self.credential());
         }
         step.unwrap_or_else(Step::Failed)
+    }
+
+    /// The credential that a successful login has proved.
+    #[doc(hidden)]
+    pub fn credential(&self) -> Credential {
+        match &self.0 {
+            Exchange::DigestMd5(exchange) => exchange.credential,
+            #[cfg(feature = "gssapi")]
+            Exchange::Gssapi(_) => Credential::default(),
+            Exchange::Ended(_, credential) => *credential,
+        }
     }
 
     /// The time for which the client's credentials were still valid at the end of the login, unless they do not expire.
@@ -166,7 +184,7 @@ impl ServerSession {
             Exchange::DigestMd5(_) => None,
             #[cfg(feature = "gssapi")]
             Exchange::Gssapi(exchange) => Some(exchange.lifetime()),
-            Exchange::Ended(lifetime) => *lifetime,
+            Exchange::Ended(lifetime, _) => *lifetime,
         }
     }
 }

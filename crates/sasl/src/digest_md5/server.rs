@@ -10,38 +10,39 @@ use super::directives::{Directives, push_quoted};
 use super::response::{Inputs, Key, hex, keys};
 use super::{DIGEST_URI, MAX_ANSWER_BYTES, NAME, Nonce, REALM};
 use crate::jaas::Section;
-use crate::{Failure, Step};
+use crate::{Credential, Failure, Step};
 
-/// The users of a server. Only password hashes are stored.
+/// The users of a server, each with the current password and perhaps an old one. Only password hashes are stored.
 #[derive(Clone, Default)]
-pub(crate) struct Users(BTreeMap<String, [Key; 2]>);
+pub(crate) struct Users(BTreeMap<String, Vec<[Key; 2]>>);
 
 impl Users {
-    /// Collects the `user_NAME="password"` options from all modules of a section. For duplicate names the last one
-    /// wins.
-    pub(crate) fn of(section: &Section) -> Users {
-        let mut users = Users::default();
-        for (option, password) in section.modules.iter().flat_map(|module| module.options()) {
-            if let Some(name) = option.strip_prefix("user_") {
-                users.set(name, password);
-            }
-        }
-        users
+    /// Collects the options `user_NAME` and `old_user_NAME` from all modules of a section. For duplicate names the last one wins.
+    pub(crate) fn of(section: &Section, super_password: Option<&str>) -> Users {
+        let passwords = |prefix: &'static str| {
+            let options = section.modules.iter().flat_map(|module| module.options());
+            BTreeMap::from_iter(
+                options.filter_map(|(option, password)| Some((option.strip_prefix(prefix)?, password))),
+            )
+        };
+        let old = passwords("old_user_");
+        let users = passwords("user_").into_iter().map(|(name, password)| {
+            let accepted = [super_password.filter(|_| name == "super").unwrap_or(password)]
+                .into_iter()
+                .chain(old.get(name).copied());
+            (name.to_owned(), accepted.map(|password| keys(name, REALM, password)).collect())
+        });
+        Users(users.collect())
     }
 
-    /// Adds a user or changes a password.
-    pub(crate) fn set(&mut self, name: &str, password: &str) {
-        self.0.insert(name.to_owned(), keys(name, REALM, password));
+    /// Returns a hash of each of the user's passwords.
+    pub(crate) fn keys(&self, name: &str) -> impl Iterator<Item = Key> {
+        self.0.get(name).into_iter().flatten().map(|[key, _]| *key)
     }
 
-    /// Whether there is a user of that name.
-    pub(crate) fn contains(&self, name: &str) -> bool {
-        self.key(name).is_some()
-    }
-
-    /// Returns a hash of the user's password.
-    pub(crate) fn key(&self, name: &str) -> Option<&Key> {
-        self.0.get(name).map(|[key, _]| key)
+    /// Returns the hashes of all passwords. Each covers the name of its user.
+    pub(crate) fn all_keys(&self) -> Vec<u8> {
+        self.0.values().flatten().flat_map(|[key, _]| *key).collect()
     }
 
     /// Whether there are no users.
@@ -63,16 +64,19 @@ pub(crate) struct Exchange {
     users: Arc<Users>,
     nonce: Nonce,
     challenged: bool,
+    /// The hash of the password that the client has proved.
+    pub(crate) credential: Credential,
 }
 
 impl Exchange {
     pub(crate) fn new(users: Arc<Users>, nonce: Nonce) -> Exchange {
-        Exchange { users, nonce, challenged: false }
+        Exchange { users, nonce, challenged: false, credential: Credential::default() }
     }
 
     pub(crate) fn step(&mut self, token: &[u8]) -> Result<Step, Failure> {
         if self.challenged {
-            let (user, token) = verify_response(&self.users, &self.nonce, token)?;
+            let (user, key, token) = verify_response(&self.users, &self.nonce, token)?;
+            self.credential = Credential(Some(key));
             return Ok(Step::Done { token: Some(token), user });
         }
         if !token.is_empty() {
@@ -91,8 +95,8 @@ fn challenge(nonce: &Nonce) -> Vec<u8> {
     token
 }
 
-/// Verifies the response to the challenge with `nonce`. Returns the user name and the server's final token.
-fn verify_response(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>), Failure> {
+/// Verifies the response to the challenge with `nonce`. Returns the user, the hash of the password and the server's final token.
+fn verify_response(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Key, Vec<u8>), Failure> {
     Failure::check_length(token, MAX_ANSWER_BYTES)?;
     let answer = Directives::parse(token)?;
     let user = text(answer.required("username")?);
@@ -117,12 +121,13 @@ fn verify_response(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String
 
     // Do the same work for an unknown user, so that timing does not reveal which names exist.
     let known = users.0.get(&user);
-    let mut keys = known.unwrap_or(&[[0; 16]; 2]).iter();
-    let fitting = keys.find(|key| inputs.response(key).ct_eq(shown).into());
+    let passwords = known.map_or(&[[[0; 16]; 2]][..], Vec::as_slice).iter().cycle().take(2);
+    let mut keys = passwords.flat_map(|encodings| encodings.iter().map(|key| (encodings[0], key)));
+    let fitting = keys.find(|(_, key)| inputs.response(key).ct_eq(shown).into());
     match (known, fitting) {
         (None, _) => Err(Failure::UnknownUser { user }),
         (_, None) => Err(Failure::WrongPassword { user }),
-        (_, Some(key)) => Ok((user, [b"rspauth=", &inputs.response_auth(key)[..]].concat())),
+        (_, Some((hash, key))) => Ok((user, hash, [b"rspauth=", &inputs.response_auth(key)[..]].concat())),
     }
 }
 

@@ -97,18 +97,25 @@ impl Authority {
         Ok(Issued { key: key.serialize_der(), certificate, authority: Some(self.certificate.clone()) })
     }
 
-    /// Returns a revocation list in PEM with the certificates of these key stores, and those of an `earlier` list. It needs no update
+    /// Returns the certificates of these PEM files, without keys and without this authority's own.
+    #[doc(hidden)]
+    pub fn issued_pem(&self, stores: &[StoreFile]) -> Result<String, TlsError> {
+        Ok(self.others_in(stores)?.iter().map(|der| pem("CERTIFICATE", der)).collect())
+    }
+
+    fn others_in(&self, stores: &[StoreFile]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let all = stores.iter().map(StoreFile::trusted).collect::<Result<Vec<_>, _>>()?;
+        Ok(all.into_iter().flatten().filter(|der| *der != self.certificate).collect())
+    }
+
+    /// Returns a revocation list in PEM with the certificates of these PEM files, and those of an `earlier` list. It needs no update
     /// while the authority is valid.
+    #[doc(hidden)]
     pub fn revoke(&self, key_stores: &[StoreFile], earlier: Option<&Path>) -> Result<String, TlsError> {
         let mut serials: BTreeSet<_> =
             earlier.map(Revoked::read).transpose()?.unwrap_or_default().serial_numbers().collect();
-        for store in key_stores {
-            serials.insert(
-                certificate::parse(&store.own_key()?.1[0])
-                    .map_err(rustls::Error::from)?
-                    .raw_serial()
-                    .to_vec(),
-            );
+        for der in self.others_in(key_stores)? {
+            serials.insert(certificate::parse(&der).map_err(rustls::Error::from)?.raw_serial().to_vec());
         }
         let now = OffsetDateTime::from(SystemTime::now() - CLOCK_SKEW);
         let entry = |serial: Vec<u8>| RevokedCertParams {

@@ -16,7 +16,7 @@ use crate::error::{Problem, TlsError};
 use crate::store::read_file;
 
 /// The union of all CRLs in a file.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Revoked {
     /// Issuer and serial number of each revoked certificate, in DER.
     certificates: HashSet<(Vec<u8>, Vec<u8>)>,

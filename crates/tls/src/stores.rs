@@ -2,7 +2,7 @@
 
 mod checks;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -14,11 +14,11 @@ use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 use crate::certificate::{self, CertificateInfo};
 use crate::config::{ClientAuth, Loaded, TlsSettings};
-use crate::error::{TlsError, one_line};
+use crate::error::{Problem, TlsError, one_line};
 use crate::resumption;
 use crate::revoked::Revoked;
 use crate::secret::{Password, exposed};
-use crate::store::StoreFile;
+use crate::store::{StoreFile, pem, read_file};
 use crate::suites;
 use crate::trust::Trust;
 use crate::verify::{ClientTrust, ClientVerifier, ServerVerifier};
@@ -82,20 +82,42 @@ impl TlsSettings {
 }
 
 impl Stores {
-    /// The trust store is read only if clients present certificates, or if this side `connects`.
+    /// The trust store is required only if clients present certificates, or if this side `connects`.
     pub fn read(settings: &TlsSettings, connects: bool) -> Result<Stores, TlsError> {
         let mut warnings = Vec::new();
         let provider = suites::provider(&settings.cipher_suites, &mut warnings)?;
         let versions = suites::protocols(&settings.protocols, &mut warnings)?;
         let verifies = connects || settings.client_auth != ClientAuth::None;
-        let trust = verifies.then(|| settings.trust(&provider, &mut warnings)).transpose()?;
+        let trust = if verifies {
+            Some(settings.trust(&provider, &mut warnings)?)
+        } else {
+            settings.trust(&provider, &mut Vec::new()).ok()
+        };
         let own = settings.key_store.as_ref().map(|store| own_key(store, &mut warnings)).transpose()?;
         Ok(Stores { settings: settings.clone(), provider, versions, own, trust, warnings })
     }
 
-    #[must_use]
-    pub fn with_key_of(&self, other: &Stores) -> Stores {
-        Stores { own: other.own.clone(), warnings: Vec::new(), ..self.clone() }
+    /// Fails if a PEM file ends inside a section. A start ignores such a rest, but a running server has the complete contents.
+    pub fn require_complete(files: &[PathBuf]) -> Result<(), TlsError> {
+        let is_truncated =
+            |file: &&PathBuf| file.is_file() && read_file(file).is_ok_and(|bytes| pem::is_truncated(&bytes));
+        files.iter().find(is_truncated).map_or(Ok(()), |file| {
+            Err(Problem::Damaged("it is truncated; copy the file again".to_owned()).at(file))
+        })
+    }
+
+    /// Returns these stores with the revocation lists of another file.
+    pub fn with_revocations(&self, file: &Path) -> Result<Stores, TlsError> {
+        Stores::require_complete(&[file.to_owned()])?;
+        let revoked = Revoked::read(file)?;
+        Ok(Stores {
+            trust: self.trust.as_ref().map(|trust| Arc::new(trust.with_revoked(revoked))),
+            ..self.clone()
+        })
+    }
+
+    pub fn trusted(&self) -> &[CertificateDer<'static>] {
+        self.trust.as_ref().map_or(&[], |trust| &trust.certificates)
     }
 
     pub fn settings(&self) -> &TlsSettings {

@@ -32,7 +32,7 @@ use crate::signature;
 /// A loaded trust store that validates certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
-    certificates: Vec<CertificateDer<'static>>,
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// Certificates of the trust store that may sign others.
     authorities: Vec<TrustAnchor<'static>>,
     revoked: Revoked,
@@ -78,6 +78,10 @@ impl Trust {
             .verify_for_usage(algorithms, authorities, others, now, purpose, None, Some(&not_revoked))
             .map_err(refusal)?;
         check_names_are_comparable(&leaf, &path)
+    }
+
+    pub(crate) fn with_revoked(&self, revoked: Revoked) -> Trust {
+        Trust::new(self.certificates.clone(), revoked, self.algorithms)
     }
 
     pub(crate) fn revokes(&self, chain: &[CertificateDer<'_>]) -> bool {

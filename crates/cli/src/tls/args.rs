@@ -98,10 +98,10 @@ pub struct RenewArgs {
     pub json: bool,
 }
 
-/// Revoke the current certificates of servers or clients
+/// Revoke the current and earlier certificates of servers or clients
 ///
 /// Adds them to revoked.pem in the CA's directory. Servers that get this file close the connections with these certificates. Run
-/// this before `ostler tls renew`, which replaces the certificate.
+/// `ostler tls renew` afterwards for a new one.
 #[derive(Args, Clone, Debug)]
 pub struct RevokeArgs {
     /// Directory names of the servers and clients

@@ -26,6 +26,8 @@ use super::{CertificateError, DAY, Result};
 use crate::random_text::random_text;
 
 pub(crate) const AUTHORITY: &str = "authority.pem";
+/// The certificates that `renew` has replaced. They stay valid, so `revoke` needs them.
+const SUPERSEDED: &str = ".superseded";
 /// Key and certificate, in PEM.
 pub(crate) const KEYS: &str = "keys.pem";
 /// The CA certificate, in PEM.
@@ -74,6 +76,18 @@ pub(crate) struct CertificateSet {
     pub(crate) name: String,
     pub(crate) dir: PathBuf,
     pub(crate) info: CertificateInfo,
+}
+
+impl CertificateSet {
+    /// Returns the files with its present and its earlier certificates.
+    fn stores(&self) -> Vec<StoreFile> {
+        [KEYS, SUPERSEDED]
+            .into_iter()
+            .map(|name| self.dir.join(name))
+            .filter(|file| file.exists())
+            .map(StoreFile::new)
+            .collect()
+    }
 }
 
 /// A directory with a CA and its certificates.
@@ -148,8 +162,7 @@ impl CaDirectory {
 
     /// Adds certificates to the revocation list, and returns its path.
     pub(crate) fn revoke(&self, authority: &Authority, sets: &[CertificateSet]) -> Result<PathBuf> {
-        let (file, stores) =
-            (self.dir.join(REVOKED), sets.iter().map(|set| StoreFile::new(set.dir.join(KEYS))));
+        let (file, stores) = (self.dir.join(REVOKED), sets.iter().flat_map(CertificateSet::stores));
         let list = authority.revoke(&Vec::from_iter(stores), file.exists().then_some(&*file))?;
         replace(&file, list.as_bytes(), PUBLIC).map(|()| file)
     }
@@ -247,6 +260,7 @@ impl CaDirectory {
             (Role::Server, names) => authority.server(names, lifetime)?,
             (Role::Client, names) => authority.client(names.first().unwrap_or(&set.name), lifetime)?,
         };
+        replace(&set.dir.join(SUPERSEDED), authority.issued_pem(&set.stores())?.as_bytes(), PUBLIC)?;
         let java_keys = set.dir.join(JAVA_KEYS);
         if java_keys.exists() {
             let file = set.dir.join(JAVA_PASSWORD);

@@ -11,7 +11,7 @@ use super::ca_directory::{
 use super::{Result, date};
 
 /// Certificate directory on the servers, as used in the instructions.
-const SERVER_TLS_DIR: &str = "/etc/zookeeper/tls";
+const SERVER_TLS_DIR: &str = "/etc/ostler/tls";
 const SECURE_PORT: u16 = 2281;
 
 /// Returns the instructions after `create`. `made` are the new certificates.

@@ -27,6 +27,13 @@ pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
     })
 }
 
+/// Whether the last section has no end, which [`sections`] ignores.
+pub(crate) fn is_truncated(bytes: &[u8]) -> bool {
+    let has_end =
+        |section: &str| section.split_once("-----END").is_some_and(|(_, rest)| rest.contains("-----"));
+    ostler_values::text::decode(bytes).rsplit_once("-----B").is_some_and(|(_, last)| !has_end(last))
+}
+
 pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     let sections = sections(bytes)?;
     if sections.is_empty() {

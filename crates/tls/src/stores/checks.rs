@@ -13,6 +13,9 @@ use crate::trust::Purpose;
 
 type Chain<'a> = &'a [CertificateDer<'a>];
 
+/// Importing a public authority into the trust store would admit all of its certificates as clients.
+const UNKNOWN_ISSUER: &str = "check its issuer and its intermediate certificates. If the clients trust them, a restart puts it into use";
+
 impl Stores {
     /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
     /// remedy after a semicolon. Host names are not checked.
@@ -31,6 +34,14 @@ impl Stores {
 
     pub fn revokes(&self, chain: Chain<'_>) -> bool {
         self.trust.as_ref().is_some_and(|trust| trust.revokes(chain))
+    }
+
+    /// Whether the trust store has nothing in common with the `old` one, and does not fit the own certificate either.
+    pub fn has_unrelated_trust(&self, old: &Stores) -> bool {
+        self.settings.client_auth != ClientAuth::None
+            && !self.trusted().iter().any(|authority| old.trusted().contains(authority))
+            && self.refusal(self.chain(), Side::Client).is_some()
+            && old.refusal(old.chain(), Side::Client).is_none()
     }
 
     /// Describes the first certificate of a chain, and then the authorities that it depends on.
@@ -53,6 +64,13 @@ impl Stores {
         if old_own.ends < now || !is_mutual && self.chain() == old.chain() {
             return None;
         }
+        let with_remedy = |cause: String| match cause.split_once("; ") {
+            Some((cause, _)) if !is_mutual => format!("{cause}; {UNKNOWN_ISSUER}"),
+            _ => cause,
+        };
+        // Clients may know the server only by other names.
+        let has_host = hosts.iter().any(|host| is_for_host(&old.chain()[0], host));
+        let hosts = if has_host || is_mutual { hosts } else { &old_own.certificate.names };
         let faults = |stores: &Stores, certificate: &CertificateInfo| {
             let chain = stores.chain();
             // Clients may keep the old trust store.
@@ -63,7 +81,7 @@ impl Stores {
                     .map(|reason| format!("it {reason}; renew it, or check the clock")),
                 (!may_be_server(&chain[0]))
                     .then(|| "its extended key usage lacks server authentication; issue another".to_owned()),
-                stores.refusal(chain, Side::Client).filter(|_| !is_trusted_elsewhere),
+                stores.refusal(chain, Side::Client).filter(|_| !is_trusted_elsewhere).map(with_remedy),
                 stores.refusal(chain, Side::Server).filter(|_| is_mutual),
                 (!hosts.iter().any(|host| is_for_host(&chain[0], host)))
                     .then(|| format!("it is not for {}; issue one for this host", hosts.join(" or "))),

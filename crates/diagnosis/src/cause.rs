@@ -14,7 +14,7 @@ use crate::record::{Life, State};
 pub(crate) use culprit::Culprit;
 use expiry::expired;
 use live::live_session;
-use remarks::{limit_reached, remarks};
+use remarks::{denied, failed_handshakes, limit_reached, remarks};
 pub(crate) use silence::Verdicts;
 
 /// The cause of a session's end, or the state of a live session. `--json` prints these names.
@@ -171,6 +171,12 @@ pub fn diagnose_with(life: &Life, circumstances: &Circumstances) -> Diagnosis {
         },
     };
     explanation.extend(circumstances.limit_reached.as_ref().map(|period| limit_reached(life, period)));
+    if let Some(failed) =
+        circumstances.failed_handshakes.as_ref().and_then(|it| failed_handshakes(life, cause, it))
+    {
+        explanation.insert_str(0, &failed);
+    }
+    explanation.extend(circumstances.denied.as_ref().map(|it| denied(life, it)));
     explanation.push_str(&remarks(life, cause));
     Diagnosis { cause, explanation }
 }
@@ -197,6 +203,7 @@ fn client_error(end: &str) -> Option<&'static str> {
             "it sent an invalid request or TLS record (check for a faulty client, or another program using this port)"
         }
         "auth_failed" => "it failed to authenticate (check its credentials)",
+        "revoked" => "its certificate was revoked, or its user removed (give it new credentials)",
         "not_reading" => "it stopped reading responses (check whether its thread is blocked)",
         "read_too_large" => "a read exceeded the limits for long reads (read fewer znodes at once)",
         "client_ahead" => {

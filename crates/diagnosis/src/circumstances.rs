@@ -21,6 +21,35 @@ pub struct Circumstances {
     /// Since 0.5.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_reached: Option<LimitReached>,
+    /// Since 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denied: Option<Denied>,
+    /// Since 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_handshakes: Option<FailedHandshakes>,
+}
+
+/// The number of requests that an ACL has denied, and the last of them.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Denied {
+    pub requests: u64,
+    pub operation: String,
+    pub path: String,
+    pub until_ms: i64,
+}
+
+/// TLS handshakes that failed while a session had no connection. They came from its client's address, perhaps from another process.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FailedHandshakes {
+    pub server: i64,
+    /// With the remedy after a semicolon.
+    pub cause: String,
+    pub first_ms: i64,
+    pub until_ms: i64,
 }
 
 /// The latest period in which a session's requests were refused or held back at a tenant's limit or a quota, to a second.
@@ -80,6 +109,12 @@ impl Life {
                 .into_iter()
                 .chain(theirs.limit_reached)
                 .max_by_key(|it| it.until_ms);
+            merged.failed_handshakes = merged.failed_handshakes.or(theirs.failed_handshakes);
+            merged.denied =
+                merged.denied.take().into_iter().chain(theirs.denied).reduce(|one, other| Denied {
+                    requests: one.requests.saturating_add(other.requests),
+                    ..std::cmp::max_by_key(one, other, |it| it.until_ms)
+                });
             merged.outage_ms = merged.outage_ms.max(theirs.outage_ms);
         }
         Some((life, merged))

@@ -15,6 +15,7 @@ mod episode;
 mod journal;
 mod links;
 mod loss_group;
+mod notices;
 mod observation;
 mod observer;
 mod outages;
@@ -31,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::journal::{Journal, Sample, Update};
 pub use self::loss_group::{LossEvent, LostSession};
+pub use self::notices::{Notice, NoticeKind};
 pub use self::observation::{Alarm, AlarmKind, Burst, BurstKind, SlowedClient, Witnesses};
 use self::observation::{Fact, Observation};
 pub use self::observer::{Member, Observer, Reading};
@@ -68,6 +70,10 @@ pub enum Kind {
     LinkDown,
     /// A server accepted no clients, at an operator's request.
     ServerDrained,
+    LimitApproaching,
+    /// A server could not start again, has not reloaded a file, or differs from the others in a setting.
+    ConfigurationProblem,
+    RequestsDenied,
 }
 
 /// The severity of an [`Event`].
@@ -194,6 +200,7 @@ pub fn timeline(journal: &Journal, now_ms: i64) -> Vec<Event> {
     events.extend(slowed::events(journal, &evidence));
     events.extend(service::events(journal, &evidence));
     events.extend(refused::events(journal));
+    events.extend(notices::events(journal, &evidence));
     events.extend(journal.losses().map(loss_event));
     events.sort_by(|one, other| (other.at_ms, &other.id).cmp(&(one.at_ms, &one.id)));
     events

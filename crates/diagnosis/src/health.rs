@@ -282,7 +282,8 @@ fn split_remedy(reason: &str) -> (String, String) {
 }
 
 /// Capitalizes a clause, unless it starts with an address, and ends it with a full stop.
-pub(crate) fn sentence(clause: &str) -> String {
+#[doc(hidden)]
+pub fn sentence(clause: &str) -> String {
     let first_word = clause.split(' ').next().unwrap_or_default().trim_end_matches([':', ',']);
     let mut letters = clause.chars();
     match letters.next().filter(|_| !first_word.contains(':')) {
@@ -291,8 +292,12 @@ pub(crate) fn sentence(clause: &str) -> String {
     }
 }
 
-/// Converts the notes of all servers to problems, and reports each condition once.
-fn noted_problems(servers: &[Server], notes: &[Vec<Note>]) -> Vec<Problem> {
+/// Converts the selected notes of all servers to problems, and reports each condition once.
+fn noted_problems(
+    servers: &[Server],
+    notes: &[Vec<Note>],
+    is_selected: impl Fn(&Note) -> bool,
+) -> Vec<Problem> {
     let all =
         || servers.iter().zip(notes).flat_map(|(server, notes)| notes.iter().map(move |note| (server, note)));
     // The server that is the cause reports the condition itself.
@@ -309,14 +314,14 @@ fn noted_problems(servers: &[Server], notes: &[Vec<Note>]) -> Vec<Problem> {
             None => own.push((note, vec![server])),
         }
     }
-    let own = own.into_iter().map(|(note, alike)| {
+    let own = own.into_iter().filter(|(note, _)| is_selected(note)).map(|(note, alike)| {
         let text = sentence(&format!("{}: {}", named(&alike), note.finding()));
         let problem = alike[0].problem(note.severity, text, note.advice());
         Problem { server: problem.server.filter(|_| alike.len() == 1), ..problem }
     });
     // A leader that has lost its quorum receives no heartbeats, which says nothing about the clients.
     let of_sessions = all().filter(|(server, note)| {
-        note.class == Class::Sessions && matches!(server.service, Service::Full { .. })
+        note.class == Class::Sessions && is_selected(note) && matches!(server.service, Service::Full { .. })
     });
     own.chain(of_sessions.filter_map(|(server, note)| note.problem(server))).collect()
 }
@@ -336,8 +341,13 @@ impl Health {
             [alone] => alone.outage(true, me).into_iter().collect(),
             _ => availability::problems(servers, scope, me),
         };
-        problems.extend(noted_problems(servers, notes));
+        // A limit can be near for weeks, and must not take the summary from a present problem.
+        let is_limit = |note: &Note| {
+            matches!(note.kind, note::Kind::Limit | note::Kind::SequenceNumbers | note::Kind::Certificate)
+        };
+        problems.extend(noted_problems(servers, notes, |note| !is_limit(note)));
         problems.extend(lagging(servers));
+        problems.extend(noted_problems(servers, notes, is_limit));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         let number = servers.len();
         // A subset of the servers is not enough to call the ensemble healthy.
@@ -640,5 +650,15 @@ mod tests {
         assert_eq!(report.summary, "Server 2 is 19995 transactions behind.");
         let before = Server { zxid: Some(30_000), ..server(2, FOLLOWS) };
         assert_eq!(Health::of(&[server(1, LEADS), before], Scope::Ensemble, "").level, Level::Ok);
+    }
+
+    #[test]
+    fn a_limit_does_not_hide_lost_sessions() {
+        let notes = vec![
+            Note::new(note::Kind::Limit, "near", ""),
+            Note::new(note::Kind::SessionsLost, "sessions lost", ""),
+        ];
+        let health = Health::with_notes(&[server(1, LEADS)], &[notes], Scope::Ensemble, "server 1");
+        assert!(health.summary.contains("lost") && health.problems.len() == 2, "{health:?}");
     }
 }

@@ -34,7 +34,7 @@ pub mod survival;
 mod timeline;
 
 pub use cause::{Cause, Diagnosis, diagnose, diagnose_with};
-pub use circumstances::{Circumstances, FullRecord, LimitReached};
+pub use circumstances::{Circumstances, Denied, FailedHandshakes, FullRecord, LimitReached};
 pub use format::{Several, counted, seconds};
 pub use leaks::{Finding, FindingKind, findings};
 pub use losses::{Loss, MassLoss, mass_losses};

@@ -156,6 +156,7 @@ fn describe_end(end: &str) -> &str {
         "client_ahead" => "the client had seen newer data than the server has",
         "moved" => "the client reconnected on a new connection",
         "auth_failed" => "authentication failed",
+        "revoked" => "the certificate was revoked, or the user removed",
         "not_reading" => "the client stopped reading responses",
         "read_too_large" => "a read exceeded the limits for long reads",
         "lease_over" => "the server lost contact with the quorum, was drained, or its disk was full",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Cause;
-use crate::circumstances::LimitReached;
+use crate::circumstances::{Denied, FailedHandshakes, LimitReached};
 use crate::format::{Several, counted, seconds, size, times};
 use crate::record::{Connection, End, Life, Notes, Packet, Series, Slowed};
 
@@ -79,6 +79,27 @@ pub(super) fn limit_reached(life: &Life, period: &LimitReached) -> String {
         counted(period.requests as usize, "request"),
         seconds((life.now_ms - period.until_ms).max(0))
     )
+}
+
+pub(super) fn denied(life: &Life, Denied { requests, operation, path, until_ms }: &Denied) -> String {
+    format!(
+        " ACLs denied {} (NOAUTH), the last a {operation} of {path} {} ago: compare `getAcl` with the client's identities.",
+        counted(*requests as usize, "request"),
+        seconds(life.now_ms.saturating_sub(*until_ms))
+    )
+}
+
+/// Returns the first sentence of an explanation, unless the failures cannot be this client's.
+pub(super) fn failed_handshakes(life: &Life, cause: Cause, failed: &FailedHandshakes) -> Option<String> {
+    let is_connected = matches!(
+        cause,
+        Cause::Alive | Cause::Silent | Cause::ClientSilent | Cause::Contested | Cause::ReplyTooLarge
+    );
+    let has_certificate =
+        |last: &Connection| last.identities.as_ref().is_some_and(|names| names.contains("x509"));
+    (!is_connected && life.last_connection().is_none_or(has_certificate)).then(|| {
+        format!("The client probably could not reconnect, because TLS handshakes from its address failed on server {}: {}. ", failed.server, failed.cause)
+    })
 }
 
 /// Returns sentences about additional findings, each with its remedy.

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::notices::Notice;
 use super::refused::Refusals;
 use super::service::Slowdown;
 
@@ -60,6 +61,7 @@ pub(super) enum Fact {
     Alarm(Alarm),
     Burst(Burst),
     Refused(Refusals),
+    Notice(Notice),
     Slowed(SlowedClient),
     Slowdown(Slowdown),
     /// The server has transferred leadership. `reason` is a clause about it.
@@ -195,6 +197,7 @@ impl Fact {
             Fact::Slowdown(slowdown) => (20, slowdown.delays_requests.into()),
             Fact::Transfer { .. } => (21, 0),
             Fact::Drained => (22, 0),
+            Fact::Notice(notice) => (23, notice.kind as u8),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Turns periodic readings of one server's state into observations.
 
+mod notices;
 mod tenants;
 
 use std::collections::BTreeMap;
@@ -75,6 +76,7 @@ enum Topic {
     Alarm(AlarmKind),
     Burst(BurstKind),
     Refused(u8),
+    Notice(super::notices::NoticeKind, u8),
     Slowed { by_limit: bool, place: u8 },
     Slowdown { delays_requests: bool },
     Transfer,

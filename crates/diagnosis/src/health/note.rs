@@ -29,6 +29,10 @@ pub enum Kind {
     SessionsLost,
     MembershipChange,
     SequenceNumbers,
+    Limit,
+    NextStart,
+    ReloadFailed,
+    SettingsDiffer,
     /// A kind of a later release, or one that the wording of an earlier release does not show.
     Other,
 }
@@ -43,7 +47,7 @@ pub enum Class {
 }
 
 /// Each kind with its name in `srvr`, and its usual class and severity. The names are an interface.
-const KINDS: [(Kind, &str, Class, Level); 20] = [
+const KINDS: [(Kind, &str, Class, Level); 24] = [
     (Kind::WritesRefused, "writes_refused", Class::Trouble, Level::Critical),
     (Kind::CreatesRefused, "creates_refused", Class::Trouble, Level::Critical),
     (Kind::SnapshotsFailing, "snapshots_failing", Class::Trouble, Level::Warning),
@@ -63,6 +67,10 @@ const KINDS: [(Kind, &str, Class, Level); 20] = [
     (Kind::SessionsLost, "sessions_lost", Class::Sessions, Level::Warning),
     (Kind::MembershipChange, "membership_change", Class::Members, Level::Ok),
     (Kind::SequenceNumbers, "sequence_numbers", Class::Warning, Level::Warning),
+    (Kind::Limit, "limit", Class::Warning, Level::Warning),
+    (Kind::NextStart, "next_start", Class::Warning, Level::Warning),
+    (Kind::ReloadFailed, "reload_failed", Class::Warning, Level::Warning),
+    (Kind::SettingsDiffer, "settings_differ", Class::Warning, Level::Warning),
     (Kind::Other, "other", Class::Warning, Level::Warning),
 ];
 const LEVELS: [(Level, &str); 3] =
@@ -136,7 +144,7 @@ impl Note {
     }
 
     /// Returns the remedy as a sentence, or nothing.
-    pub(super) fn advice(&self) -> String {
+    pub fn advice(&self) -> String {
         if self.remedy.is_empty() { String::new() } else { sentence(&self.remedy) }
     }
 

@@ -235,7 +235,7 @@ def settings(documents: list[dict[str, Any]], file: Path) -> list[str]:
     [text] = [document["data"]["zoo.cfg"] for document in documents if document["kind"] == "ConfigMap"]
     client = "" if "clientPort=" in text else ";2181"
     file.write_text(f"{text}\nserver.1=ostler-0.ostler-headless.default.svc:2888:3888{client}\n")
-    command = [toolchain.ostler_binary(), "serve", str(file), "--id", "1", "--print-config"]
+    command = [toolchain.ostler_binary(), "serve", str(file), "--id", "1", "--settings-only", "--print-config"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     return [done.stderr] if done.returncode else [str(note) for note in json.loads(done.stdout)["notes"]]
 

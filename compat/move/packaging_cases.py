@@ -51,7 +51,7 @@ def statefulset(deployment: Deployment) -> str:
 
 def compose(deployment: Deployment) -> str:
     [host], example = deployment.hosts, read_yaml("compose.yaml")
-    given = [toolchain.ostler_binary(), "serve", "/dev/stdin", "--id", "1", "--print-config"]
+    given = [toolchain.ostler_binary(), "serve", "/dev/stdin", "--id", "1", "--settings-only", "--print-config"]
     text = example["configs"]["zoo"]["content"].replace("=/data", f"={host.directory}/data")
     assert subprocess.run(given, input=text, text=True, capture_output=True).returncode == 0, "Ostler refuses the zoo.cfg"
     zookeeper, ostler = example["services"]["zoo1"], example["services"]["ostler1"]

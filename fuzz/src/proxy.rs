@@ -11,6 +11,7 @@ use ostler_wire::fence::{Fence, Fenced};
 use ostler_wire::host_report::HostReport;
 use ostler_wire::inquiry::{self, Inquiry};
 use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Status, Welcome};
+use ostler_wire::xid_report::XidReport;
 use ostler_wire::{ConnectRequest, ConnectResponse};
 
 use crate::pieces::Pieces;
@@ -21,7 +22,8 @@ const FIRST_RELOADING_STEP: u8 = 240;
 
 pub fn proxy(data: &[u8]) {
     let _ = (Hello::find(data), Status::decode_with_details(data));
-    let _ = (ReplyWindow::find(data), Inquiry::decode(data), HostReport::decode(data));
+    let _ =
+        (ReplyWindow::find(data), Inquiry::decode(data), HostReport::decode(data), XidReport::decode(data));
     let _ = (Fence::find(data), Fenced::find(data));
     let _ = state::decode::<(Relay, Servers)>(
         &[&state::MAGIC[..], &state::VERSION.to_be_bytes(), data].concat()[..],

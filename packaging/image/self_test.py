@@ -543,7 +543,8 @@ class WhatIsServed(Starts):
             return [program(), "serve", self.directory / "conf" / "zoo.cfg", *flags, "--take-over-zookeeper"]
 
         def notes(**variables):
-            return subprocess.run([*served(**variables), "--print-config"], capture_output=True, text=True, check=True).stdout
+            command = [*served(**variables), "--settings-only", "--print-config"]
+            return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
         self.assertNotIn("ZooKeeper ignores", notes(JVMFLAGS="-Dzookeeper.skipACL=yes -Djute.maxbuffer=65536"))
         self.assertIn("ZooKeeper ignores -DskipACL=yes", notes(JVMFLAGS="-DskipACL=yes"))

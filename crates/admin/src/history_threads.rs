@@ -8,6 +8,7 @@
 //!
 //! The threads are separate so that neither an unresponsive peer nor a hung disk delays the observations.
 
+mod limits;
 mod reading;
 mod refusals;
 
@@ -25,6 +26,7 @@ use ostler_platform::side_task::{self, SideThread};
 use ostler_runtime::disk::history_files::HistoryFiles;
 use ostler_runtime::faults::Transfer;
 
+use self::limits::LimitWatch;
 use self::refusals::RefusalWatch;
 use crate::http::Context;
 use crate::http::api::history;
@@ -75,7 +77,6 @@ impl HistoryThreads {
         };
         let (observed, stop) = parts();
         let mut refusals = RefusalWatch::default();
-        let mut shortages = Vec::new();
         side_task::spawn("observe", move || {
             loop {
                 // The random part keeps the wake-ups out of step with the period of a CPU limit.
@@ -89,10 +90,6 @@ impl HistoryThreads {
                 observed.server.metrics.record_scheduling_delay(due.elapsed());
                 observe(&observed);
                 refusals.run(&observed);
-                let logged = std::mem::replace(&mut shortages, observed.server.metrics.sequence_notes());
-                for note in shortages.iter().filter(|note| !logged.contains(note)) {
-                    tracing::warn!("{note}");
-                }
             }
         })?;
         // Detached, so that a stop does not wait for an unresponsive peer.
@@ -136,6 +133,7 @@ fn observe(context: &Context) {
     let shared = &context.api.journal;
     let reading = reading::read(context);
     let slowdowns = context.server.metrics.slowdowns();
+    let notices = context.server.metrics.notices(reading.now_ms);
     if let Some(observer) = &mut *shared.observer.lock() {
         for Transfer { to, term, reason, at_ms } in context.server.resources.faults().take_transfers() {
             let is_fault = matches!(reason, TransferReason::Handicap(_) | TransferReason::Disk);
@@ -143,6 +141,7 @@ fn observe(context: &Context) {
         }
         observer.drained(context.server.metrics.is_drained(), reading.now_ms);
         observer.slowdowns(&slowdowns, reading.now_ms);
+        observer.notices(&notices, reading.now_ms);
         observer.observe(&mut shared.journal.lock(), &reading);
     }
     history::sample(context, reading.now_ms);
@@ -163,9 +162,9 @@ fn log_changes(before: &[Slowdown], now: &[Slowdown]) {
     }
 }
 
-/// Copies the peers' journals, and follows lost sessions.
+/// Copies the peers' journals, and follows lost sessions and approaching limits.
 fn follow(context: &Context, stop: &Receiver<()>) {
-    let mut watch = RecoveryWatch::default();
+    let (mut watch, mut limits) = (RecoveryWatch::default(), LimitWatch::default());
     for is_due in [true, false].into_iter().cycle() {
         if is_due || !exchange::is_current(context) {
             exchange::pull(context);
@@ -176,6 +175,7 @@ fn follow(context: &Context, stop: &Receiver<()>) {
             context.server.recorder.set_outages(outages);
         }
         watch.run(context);
+        limits.run(&context.server);
         if !is_running(stop, WORK_INTERVAL) {
             return;
         }

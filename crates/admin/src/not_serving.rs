@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use ostler_config::{Whitelist, Word};
 use ostler_platform::side_task::{self, SideThread};
 use ostler_platform::startup::StartupStatus;
-use ostler_runtime::client_io::tls::Keys;
+use ostler_platform::tls::Keys;
 use ostler_runtime::tls_stream::{ReadOutcome, TlsStream};
 
 use crate::four_letter::{self, Environment, Memory};
@@ -138,7 +138,7 @@ impl EarlyConnection {
         };
         let bytes = &mut scratch[..length];
         if self.input.is_empty() && bytes[0] == ostler_platform::tls::FIRST_BYTE {
-            let mut encryption = TlsStream::new(keys?.current()).ok()?;
+            let mut encryption = TlsStream::new(keys?.current().accepting.config.clone()).ok()?;
             encryption.open(bytes, &mut self.input).ok()?;
             encryption.flush(&mut self.stream).ok()?;
             self.encryption = Some(encryption);

@@ -26,11 +26,11 @@ pub struct Reporter {
 impl Reporter {
     /// Answers requests until all workers have exited. `dump`, `wchs`, `rqld` and `ydld` may wait for seconds, which must not delay
     /// the words that probes use, so they are passed on to [`run_dumps`](Self::run_dumps). Lists of watches also wait for their
-    /// client, and get a thread of their own.
+    /// client, and get a thread of their own. `next` goes to `checks`.
     pub fn run(
         &self,
         requests: &Receiver<AdminRequest>,
-        dumps: &Sender<FourLetterRequest>,
+        (dumps, checks): (&Sender<FourLetterRequest>, &Sender<FourLetterRequest>),
         serve_api: impl Fn(FrontendId, ApiRequest),
     ) {
         let (reporter, (lists, list_requests)) = (self.clone(), channel());
@@ -49,6 +49,9 @@ impl Reporter {
                 Some(Word::Wcha | Word::Wchc | Word::Wchp) => _ = lists.send(question),
                 Some(Word::Dump | Word::Wchs) => _ = dumps.send(question),
                 _ if self.leader_word(&question.bytes).is_some() => _ = dumps.send(question),
+                _ if question.bytes.starts_with(ostler_analysis::next_start::WORD) => {
+                    _ = checks.send(question)
+                }
                 _ => self.reply(&question),
             }
         }
@@ -72,7 +75,7 @@ impl Reporter {
 
     /// Returns the response to `srvr`.
     pub fn summary(&self) -> String {
-        self.text(Word::Srvr, &mut io::sink())
+        self.text(Word::Srvr, true, &mut io::sink())
     }
 
     /// Returns the word if it moves the leader and is enabled.
@@ -142,7 +145,7 @@ impl Reporter {
                 }
             }
         }
-        self.text(word, stream).into_bytes()
+        self.text(word, false, stream).into_bytes()
     }
 
     /// Returns the reason for not serving, and the notes that `srvr` would lose.
@@ -157,7 +160,7 @@ impl Reporter {
     }
 
     /// Like [`answer`](Self::answer), without the whitelist and the word's effect.
-    pub(crate) fn text(&self, word: Word, stream: &mut impl Write) -> String {
+    pub(crate) fn text(&self, word: Word, is_admin: bool, stream: &mut impl Write) -> String {
         let server = &*self.server;
         if word.needs_serving() && server.metrics.mode().is_none() {
             return match word {
@@ -189,7 +192,7 @@ impl Reporter {
             Word::Path => four_letter::path(server.query_workers(WorkerMessage::Paths).into_iter().flatten()),
             Word::Ruok => four_letter::IMOK.to_owned(),
             Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
-            Word::Srvr => four_letter::srvr(&server.metrics.server()),
+            Word::Srvr => four_letter::srvr(&server.metrics.server()) + &server.metrics.limit_lines(is_admin),
             Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
                 write_groups(stream, watch_scan::by_path(Workers::of(server), Modes::ALL), four_letter::wcha)

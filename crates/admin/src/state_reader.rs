@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
 use ostler_platform::clock;
-use ostler_tree::{Membership, Pin, SequenceShortage, State, Totals, View, ZnodeKey};
+use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::RwLockReadGuard;
 
@@ -132,12 +132,6 @@ impl StateReader {
         self.state.read().membership().clone()
     }
 
-    /// Returns the shortages, and whether counters are bounded. Does not wait, so a long command's creates count early.
-    pub(crate) fn sequence_shortages(&self) -> (Vec<SequenceShortage>, bool) {
-        let state = self.state.read();
-        (state.sequence_shortages(), state.settings().has_bounded_counters())
-    }
-
     /// Returns the id of the member that runs as this Raft node.
     pub(crate) fn server_of(&self, node: NodeId) -> Option<ServerId> {
         let membership = self.membership();
@@ -154,6 +148,10 @@ impl TimedReader<'_> {
     /// Like [`StateReader::read`], but returns `None` if a long command outlasts the limit.
     pub(crate) fn read(&self) -> Option<RwLockReadGuard<'_, State>> {
         self.reader.wait(State::is_settled, self.limit.saturating_sub(self.began.elapsed()))
+    }
+
+    pub(crate) fn pin(&self) -> Option<PinnedTree<'_>> {
+        Some(PinnedTree { state: &self.reader.state, pin: self.read()?.pin() })
     }
 
     pub(crate) fn summary(&self) -> StateSummary {

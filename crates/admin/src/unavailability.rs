@@ -1,6 +1,7 @@
 //! Explains why a running server does not serve. `srvr`, the overview, the probes and the service manager all report this.
 
 use ostler_engine::CoreStatus;
+use ostler_platform::tls::Audience;
 
 use crate::four_letter::Trouble;
 use crate::handle::ServerHandle;
@@ -26,13 +27,21 @@ struct Faults {
     isolation: Option<String>,
 }
 
+/// Returns a cause of missing links that is not the network, with its remedy.
+pub(crate) fn isolation(server: &ServerHandle) -> Option<String> {
+    server.resources.faults().isolation().or_else(|| {
+        let failure = server.metrics.certificates().get(Audience::Servers)?.dial_failure()?;
+        Some(format!("it has no quorum, and a TLS handshake with another server fails: {failure}"))
+    })
+}
+
 impl Unavailability {
     /// The result is meaningful only while the server has no [mode](crate::metrics::Metrics::mode).
     pub(crate) fn of(server: &ServerHandle) -> Unavailability {
         let (metrics, status) = (&server.metrics, server.metrics.status());
         let faults = Faults {
             missing: MissingVoters::of(server),
-            isolation: server.resources.faults().isolation(),
+            isolation: isolation(server),
             full_log: metrics.full_log(),
             blocking_disks: metrics.blocking_disks(),
             delay: metrics.contact_delay(status.leader.is_some()),

@@ -48,7 +48,7 @@ pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;
 pub use ostler_types::member::is_everywhere;
 pub use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
-pub use overrides::Overrides;
+pub use overrides::{ConfigFile, Overrides};
 pub use problem::{ConfigError, Note, Problem};
 pub use reader::ReadFile;
 pub use summary::settings as shown;
@@ -104,6 +104,8 @@ pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigErr
     let mut loaded = load(&bytes, overrides)?;
     loaded.notes.extend(zookeeper_settings::notes(&source, (&bytes, overrides), &loaded.config, &load));
     generated_copy::use_members(&mut loaded, &bytes, |bytes| load(bytes, overrides))?;
+    loaded.config.file =
+        path.is_file().then(|| ConfigFile { path: path.to_owned(), overrides: overrides.clone() });
     // The passwords may all come from properties.
     let names_secrets =
         properties::parse(&bytes).iter().flatten().any(|entry| secrets::is_secret(&entry.key));

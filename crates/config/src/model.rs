@@ -25,6 +25,7 @@ pub use quorum::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
 pub use sasl::{HiddenPassword, SaslConfig};
 pub use tls::ClientTls;
 
+use crate::overrides::ConfigFile;
 use crate::problem::Note;
 use crate::word::Whitelist;
 
@@ -63,6 +64,8 @@ pub struct ServerConfig {
     pub metrics: MetricsConfig,
     /// The settings as given, one per line, without secrets.
     pub given: String,
+    /// `None` unless the settings can be read again.
+    pub file: Option<ConfigFile>,
     /// The admin HTTP server, if enabled.
     pub admin: Option<AdminConfig>,
     /// Enabled four-letter words (`4lw.commands.whitelist`).
@@ -473,12 +476,24 @@ impl DigestAlgorithm {
 impl SuperDigest {
     pub fn new(text: &str) -> Option<SuperDigest> {
         let (user, digest) = text.split_once(':')?;
-        (!user.is_empty() && !digest.is_empty()).then(|| SuperDigest(text.to_owned()))
+        let ends_with_digest =
+            text.rsplit(',').next().is_some_and(|last| last.is_empty() || last.contains(':'));
+        (!user.is_empty() && !digest.is_empty() && ends_with_digest).then(|| SuperDigest(text.to_owned()))
     }
 
-    /// The text to compare with `user:base64(hash)` of a client's credentials.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// The texts to compare with `user:base64(hash)` of a client's credentials. A comma before a colon belongs to the user's name.
+    pub fn all(&self) -> Vec<String> {
+        let (mut all, mut rest) = (Vec::new(), &*self.0);
+        while let Some((user, hashes)) = rest.split_once(':') {
+            let hash;
+            (hash, rest) = hashes.split_once(',').unwrap_or((hashes, ""));
+            all.push(format!("{}:{}", user.trim_start(), hash.trim_end()));
+        }
+        all
     }
 }
 
@@ -524,5 +539,12 @@ mod tests {
         };
         assert!(auth.super_digest.is_some() && !format!("{auth:?}").contains("D/In"));
         assert!(SuperDigest::new("super").is_none());
+    }
+
+    #[test]
+    fn super_digests_are_separated_by_commas() {
+        let all = |text| SuperDigest::new(text).map(|digest| digest.all().join("|"));
+        assert_eq!(all("super:a=, super:b=,Doe, J:c=").unwrap(), "super:a=|super:b=|Doe, J:c=");
+        assert_eq!(all("super:a=,b="), None);
     }
 }

@@ -24,3 +24,16 @@ pub struct Overrides {
     /// `-D` options. Unlike the others, they yield to the file.
     pub jvm_flags: JvmFlags,
 }
+
+/// The arguments with which a configuration was read from a file.
+#[derive(Clone, Debug)]
+pub struct ConfigFile {
+    pub path: PathBuf,
+    pub overrides: Overrides,
+}
+
+impl PartialEq for ConfigFile {
+    fn eq(&self, other: &ConfigFile) -> bool {
+        self.path == other.path
+    }
+}

@@ -51,6 +51,20 @@ enum Line {
 
 struct ProblemList<'a>(&'a [Problem]);
 
+impl ConfigError {
+    /// Returns the first problem without the invalid value, which may be a misplaced password.
+    pub fn public_text(&self) -> String {
+        let ConfigError::Invalid { problems, .. } = self else { return self.to_string() };
+        let mut first = problems[0].clone();
+        if let Some((name, rest)) = first.text.split_once('=').filter(|(name, _)| !name.contains(' '))
+            && let Some((_, cause)) = rest.split_once(": ")
+        {
+            first.text = format!("{name}: {cause}");
+        }
+        first.to_string()
+    }
+}
+
 impl Problem {
     pub fn new(source: &str, line: Option<u32>, text: String) -> Problem {
         Problem { line: line.map_or(Line::Whole, Line::At), source: source.to_owned(), text }

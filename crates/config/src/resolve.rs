@@ -103,6 +103,7 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
         backup,
         metrics,
         given: reader.shown(),
+        file: None,
         admin,
         words,
         read_only_mode,

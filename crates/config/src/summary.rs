@@ -39,6 +39,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
         backup,
         metrics,
         given: _,
+        file: _,
         admin,
         words,
         read_only_mode,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ostler_sasl::Mechanism;
+use ostler_sasl::{Credential, Mechanism};
 use ostler_tree::acl::AclList;
 use ostler_types::{AuthId, Perms, java};
 
@@ -33,9 +33,9 @@ pub struct AuthSettings {
     pub names_enabled: bool,
     /// The hash algorithm of the `digest` scheme.
     pub digest_algorithm: DigestAlgorithm,
-    /// `user:hash` of the super user, if there is one
+    /// `user:hash` for each password of the super user
     /// (`zookeeper.DigestAuthenticationProvider.superDigest`).
-    pub super_digest: Option<String>,
+    pub super_digests: Vec<String>,
     /// SASL settings, if SASL is enabled.
     pub sasl: Option<SaslSettings>,
     /// A client needs an identity of one of these schemes before it may send requests (`enforce.auth.schemes`). If
@@ -63,7 +63,7 @@ impl Default for AuthSettings {
             digest_enabled: true,
             names_enabled: true,
             digest_algorithm: DigestAlgorithm::Sha1,
-            super_digest: None,
+            super_digests: Vec::new(),
             sasl: None,
             required: Vec::new(),
             admins: Vec::new().into(),
@@ -93,7 +93,7 @@ impl AuthSettings {
                     // The first Ostler release hashed the raw bytes, and ACLs created with it contain those hashes.
                     ids.push(self.digest_id(auth));
                 }
-                if ids.iter().any(|id| self.super_digest.as_deref() == Some(&*id.id)) {
+                if self.makes_super(&ids) {
                     ids.insert(0, AuthId::new("super", ""));
                 }
                 Some(ids)
@@ -109,6 +109,40 @@ impl AuthSettings {
         let is_super = auth.iter().any(|id| id.scheme == "super");
         // An empty list would allow everything.
         is_super || (!self.admins.is_empty() && self.admins.allows(Perms::ADMIN, auth))
+    }
+
+    /// Returns the credentials with which a SASL user can log in, the current one first.
+    pub fn credentials(&self, user: &str) -> Vec<Credential> {
+        self.sasl.as_ref().map(|sasl| sasl.mechanism.credentials(user)).unwrap_or_default()
+    }
+
+    /// Whether a client has got one of these identities under the `old` settings, and could not get it under these.
+    pub(crate) fn withdraws(&self, old: &AuthSettings, auth: &[AuthId]) -> bool {
+        auth.iter().any(|id| match &*id.scheme {
+            "sasl" => self.credentials(&id.id).is_empty(),
+            "super" => old.makes_super(auth) && !self.makes_super(auth),
+            _ => false,
+        })
+    }
+
+    /// Returns the `digest` identities that a setting names.
+    pub fn named_digests(&self) -> Vec<String> {
+        let admins = self.admins.iter().filter(|entry| entry.id.scheme == "digest").map(|entry| &entry.id.id);
+        self.super_digests.iter().chain(admins).cloned().collect()
+    }
+
+    /// Whether some password could give this `user:hash`.
+    pub fn is_digest(&self, id: &str) -> bool {
+        id.split_once(':')
+            .is_some_and(|(user, _)| self.digest_id(format!("{user}:x").as_bytes()).id.len() == id.len())
+    }
+
+    fn makes_super(&self, auth: &[AuthId]) -> bool {
+        auth.iter().any(|id| match &*id.scheme {
+            "digest" => self.super_digests.contains(&id.id),
+            "sasl" => self.sasl.as_ref().is_some_and(|sasl| sasl.super_users.contains(&id.id)),
+            _ => false,
+        })
     }
 
     fn digest_id(&self, credentials: &[u8]) -> AuthId {

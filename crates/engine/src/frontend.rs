@@ -219,6 +219,8 @@ pub struct Frontend {
     heartbeats: Heartbeats,
     assessment: session::assessment::Assessment,
     read_only: session::read_only::ReadOnly,
+    /// Cleared when [`old_logins`](Self::old_logins) finds none.
+    may_have_old_logins: bool,
     /// Time at which this frontend was created.
     started_at: MonoTime,
     watches: WatchTable,
@@ -275,6 +277,7 @@ impl Frontend {
             heartbeats: Heartbeats::new(now),
             assessment: session::assessment::Assessment::new(),
             read_only: session::read_only::ReadOnly::default(),
+            may_have_old_logins: false,
             started_at: now,
             watches: WatchTable::default(),
             watched_changes: Default::default(),
@@ -374,7 +377,7 @@ impl Frontend {
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
-            self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder);
+            self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder, now);
             waiting.extend(self.flow.paused());
             let recorder = &*self.settings.recorder;
             let touches =

@@ -49,7 +49,8 @@ pub use leader::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use ostler_fairness::Tickets;
 pub use ostler_recorder::{
     Authors, CHANGE_PAGE_BYTES, ChangeQueryError, ConnectedClients, DeletionSearch, Evidence, Finding,
-    LargePacket, Recorder, RecorderSettings, SearchDepth, Viewer, author_json, parse_session, record_json,
+    LargePacket, MarginKind, Recorder, RecorderSettings, SearchDepth, SessionClient, Viewer, author_json,
+    near, parse_session, record_json,
 };
 pub use ostler_watches::{ConnId, Modes, WatchCursor, WatchTable};
 pub use peer::{

@@ -6,6 +6,7 @@
 pub(crate) mod apply_guard;
 mod audited;
 mod cursor;
+mod denied;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod outbox;
@@ -721,6 +722,7 @@ impl Replica {
         guard.pack(&mut self.changes);
         let packed = guard.take_packed();
         self.audit(audited, &outcome, packed.as_ref());
+        self.note_if_denied(command, &outcome, now);
         if guard.take_has_paused() {
             self.outbox.push_to_all(|| Published::CommandCompleted);
         }

@@ -15,7 +15,7 @@ const VERSION: &str =
 const EXAMPLES: &str = "\
 Examples:
   ostler                               serve 127.0.0.1:2181 from ./ostler-data
-  ostler serve /etc/zookeeper/zoo.cfg  serve with a ZooKeeper configuration
+  ostler serve /etc/ostler/zoo.cfg     serve with a ZooKeeper configuration
   ostler serve zoo.cfg --print-config  print the effective settings and exit
   ostler dev --servers 3               run a local three-server ensemble
   ostler drill -- python3 app.py       test an application's session handling
@@ -206,9 +206,12 @@ pub(crate) struct ServeOptions {
     /// With a pipe as standard input, the server stops when its parent process exits.
     #[arg(long)]
     pub(crate) stop_on_eof: bool,
-    /// Print the effective settings and notes as JSON, and exit.
+    /// Print the effective settings and notes as JSON, check the keys and passwords that they name, and exit.
     #[arg(long)]
     pub(crate) print_config: bool,
+    /// With --print-config: do not load the key stores, the JAAS file and the quorum secret.
+    #[arg(long, requires = "print_config")]
+    pub(crate) settings_only: bool,
     /// If the file is invalid, print its data directory and client addresses. For the probes of zkServer.sh.
     #[arg(long, hide = true, requires = "print_config")]
     pub(crate) or_addresses: bool,

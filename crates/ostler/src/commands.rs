@@ -109,12 +109,12 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
             {
                 return print_bytes(format!("{addresses:#}\n").as_bytes());
             }
-            logging::print_fatal(&error.to_string());
+            print_fatal(&error);
             return Exit::Usage;
         }
     };
     if options.print_config {
-        return print_bytes(format!("{:#}\n", loaded.to_json()).as_bytes());
+        return print_config(&loaded, options);
     }
     // Re-executing reads the configuration again, which is impossible if it comes from a pipe.
     if settings.len() != 1 || Path::new(&settings[0]).is_file() {
@@ -126,7 +126,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
         }
     }
     if let Err(error) = options.log.start() {
-        logging::print_fatal(&error.to_string());
+        print_fatal(&error);
         return Exit::Failure;
     }
     if let Err(error) = ostler_server::log_state_on_quit() {
@@ -144,6 +144,30 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     }
 }
 
+fn print_fatal(error: &impl Display) {
+    let prefix = logging::error_prefix();
+    eprintln!("{prefix}ostler: {}", error.to_string().replace('\n', &format!("\n{prefix}")));
+}
+
+fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
+    let printed = print_bytes(format!("{:#}\n", loaded.to_json()).as_bytes());
+    if options.settings_only || options.or_addresses {
+        return printed;
+    }
+    match ostler_server::StartFiles::check(&loaded.config) {
+        Ok(warning) => {
+            warning.inspect(|warning| eprintln!("ostler: warning: {warning}"));
+            printed
+        }
+        Err(error) => {
+            eprintln!(
+                "ostler: the server could not start: {error}\nIf the files are on another machine, add --settings-only."
+            );
+            Exit::Usage
+        }
+    }
+}
+
 fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOptions) -> Exit {
     let [file] = settings else {
         eprintln!(
@@ -154,18 +178,16 @@ fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOp
     service_manager::set_status("beside ZooKeeper; see `ostler move status`".to_owned());
     let ended = ostler_move::serve(loaded, Path::new(file), overrides(options));
     logging::finish();
-    ended
-        .inspect_err(|error| logging::print_fatal(&error.to_string()))
-        .map_or(Exit::Failure, |()| Exit::Success)
+    ended.inspect_err(print_fatal).map_or(Exit::Failure, |()| Exit::Success)
 }
 
 fn run_server(loaded: Loaded) -> Exit {
     if let Err(error) = ostler_move::check_take_over(&loaded) {
-        logging::print_fatal(&error.to_string());
+        print_fatal(&error);
         return Exit::Usage;
     }
     if let Err(error) = ostler_move::check_no_move_is_open(&loaded.config) {
-        logging::print_fatal(&error.to_string());
+        print_fatal(&error);
         return Exit::DataUnusable;
     }
     config::generated_copy::retire(&loaded.config);
@@ -175,7 +197,7 @@ fn run_server(loaded: Loaded) -> Exit {
         Ok(()) => Exit::Success,
         Err(error) => {
             let remedy = error.remedy().map(|remedy| format!(". Remedy: {remedy}"));
-            logging::print_fatal(&format!("{error}{}", remedy.unwrap_or_default()));
+            print_fatal(&format!("{error}{}", remedy.unwrap_or_default()));
             match error {
                 StartError::Recovery(_) => Exit::DataUnusable,
                 // A file referenced by the configuration is invalid.

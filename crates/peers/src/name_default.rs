@@ -53,7 +53,7 @@ impl NameDefault {
     }
 
     /// Returns the policy for a configured one.
-    pub(crate) fn apply(&self, check: NameCheck) -> NameCheck {
+    pub fn apply(&self, check: NameCheck) -> NameCheck {
         if check == NameCheck::Told && self.is_on() { NameCheck::Required } else { check }
     }
 

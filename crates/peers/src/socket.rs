@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ostler_platform::tls::{Keys, PeerCertificate};
 use ostler_tls::Side;
 use ostler_tls::rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
@@ -32,11 +33,33 @@ pub struct Encrypted {
     pub stream: TlsStream<TcpStream>,
     /// This server's role in the handshake.
     pub side: Side,
-    /// Path of the trust store, for error messages.
-    pub trust_store: Arc<str>,
+    keys: Arc<Keys>,
+    presented: Option<Arc<PeerCertificate>>,
 }
 
 impl Encrypted {
+    pub(crate) fn new(
+        stream: TlsStream<TcpStream>,
+        side: Side,
+        keys: Arc<Keys>,
+        peer: SocketAddr,
+    ) -> Encrypted {
+        Encrypted {
+            presented: keys.register(stream.get_ref().1.peer_certificates(), peer),
+            stream,
+            side,
+            keys,
+        }
+    }
+
+    /// Returns the stream for a read or a write.
+    fn unless_revoked(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
+        match self.presented.as_ref().is_some_and(|certificate| certificate.is_revoked()) {
+            true => Err(io::Error::other("the other server's certificate has been revoked")),
+            false => Ok(Pin::new(&mut self.stream)),
+        }
+    }
+
     /// Returns the peer's end-entity certificate, if it presented one.
     pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.stream.get_ref().1.peer_certificates()?.first()
@@ -52,13 +75,12 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(stream) => Pin::new(stream).poll_read(context, into),
             Stream::Tls(encrypted) => {
-                let Encrypted { stream, side, trust_store } = &mut **encrypted;
-                match Pin::new(stream).poll_read(context, into) {
+                match encrypted.unless_revoked()?.poll_read(context, into) {
                     // A crashed process sends no close_notify. The framing detects truncation.
                     Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                         Poll::Ready(Ok(()))
                     }
-                    read => read.map_err(|error| explain_io_error(error, *side, trust_store)),
+                    read => read.map_err(|error| explain_io_error(error, encrypted.side, &encrypted.keys)),
                 }
             }
         }
@@ -69,7 +91,7 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Stream::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
-            Stream::Tls(encrypted) => Pin::new(&mut encrypted.stream).poll_write(context, bytes),
+            Stream::Tls(encrypted) => encrypted.unless_revoked()?.poll_write(context, bytes),
         }
     }
 
@@ -80,7 +102,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Stream::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-            Stream::Tls(encrypted) => Pin::new(&mut encrypted.stream).poll_write_vectored(context, slices),
+            Stream::Tls(encrypted) => encrypted.unless_revoked()?.poll_write_vectored(context, slices),
         }
     }
 

@@ -7,13 +7,12 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use ostler_config::{NameChecks, QuorumSecurity};
-use ostler_platform::tls::{CertificateExpiry, FIRST_BYTE, log_loaded};
-use ostler_tls::rustls::{self, ClientConfig, InvalidMessage, ServerConfig};
-use ostler_tls::{ClientAuth, Reloader, Side, TlsError};
-use parking_lot::Mutex;
+use ostler_platform::tls::{Audience, Certificates, FIRST_BYTE, Keys, RELOAD_INTERVAL, log_loaded};
+use ostler_tls::rustls::{self, InvalidMessage};
+use ostler_tls::{ClientAuth, Side, TlsError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -29,10 +28,6 @@ use crate::tls_error::{between_servers, tls_error};
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a refused server has to read the TLS alert.
 const LINGER: Duration = Duration::from_secs(1);
-/// Poll interval for the key and trust stores. A change takes effect at the second poll.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-/// Audience of the certificate, for expiry warnings.
-const SHOWN_TO: &str = "other servers";
 
 /// Keys for connections between servers, and which of them must have TLS.
 #[derive(Debug)]
@@ -44,81 +39,44 @@ pub struct PeerTls {
     /// Set if every peer needs a valid certificate.
     pub is_closed: bool,
     pub(crate) names: NameChecks,
-    /// Path of the trust store, for error messages.
-    trust_store: Arc<str>,
-    keys: Mutex<Keys>,
-    watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
+    keys: Arc<Keys>,
     /// [`RELOAD_INTERVAL`], except in tests.
     pub(crate) reload_interval: Duration,
-    ends: Arc<CertificateExpiry>,
-}
-
-/// The TLS configurations for new handshakes.
-#[derive(Clone, Debug)]
-struct Keys {
-    accepting: Arc<ServerConfig>,
-    connecting: Arc<ClientConfig>,
+    certificates: Arc<Certificates>,
 }
 
 impl PeerTls {
-    /// Loads the key and trust stores, and records certificate expiry in `ends`. Returns `None` if TLS between servers
+    /// Loads the key and trust stores, and adds them to `certificates`. Returns `None` if TLS between servers
     /// is not configured.
     ///
     /// # Errors
     /// The stores are unreadable or invalid.
     pub fn load(
         config: &QuorumSecurity,
-        ends: Arc<CertificateExpiry>,
+        certificates: Arc<Certificates>,
     ) -> Result<Option<Arc<PeerTls>>, TlsError> {
         let QuorumSecurity { has_tls, is_unified, names, .. } = *config;
-        let Some(settings) = config.tls.as_ref().filter(|_| has_tls || is_unified) else { return Ok(None) };
-        let (accepting, of_accepting) = Reloader::server(settings.clone())?;
-        let (connecting, of_connecting) = Reloader::client(settings.clone())?;
+        let Some(settings) = config.tls_in_use() else { return Ok(None) };
+        let keys = certificates.load(Audience::Servers, settings)?;
         log_loaded(
-            &accepting,
+            &keys.current().accepting,
             if has_tls { "quorum TLS enabled" } else { "quorum TLS accepted on incoming connections" },
         );
-        ends.track(SHOWN_TO, &accepting);
         if is_unified {
             tracing::warn!(
                 "portUnification=true: servers without TLS are accepted too; set it to false when all have \
                  sslQuorum=true"
             );
         }
-        let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
         Ok(Some(Arc::new(PeerTls {
             connects: has_tls,
             accepts_plaintext: is_unified || !has_tls,
             is_closed: has_tls && !is_unified && settings.client_auth == ClientAuth::Need,
             names,
-            trust_store: trust_store.unwrap_or_default().into(),
-            keys: Mutex::new(Keys { accepting: accepting.config, connecting: connecting.config }),
-            watch: Mutex::new((of_accepting, of_connecting)),
+            keys,
             reload_interval: RELOAD_INTERVAL,
-            ends,
+            certificates,
         })))
-    }
-
-    /// Reloads changed stores. Existing connections keep their keys.
-    pub fn look(&self) {
-        let mut watch = self.watch.lock();
-        let (accepting, connecting) = (watch.0.check(), watch.1.check());
-        let mut keys = self.keys.lock();
-        match accepting {
-            Some(Ok(loaded)) => {
-                log_loaded(&loaded, "new connections between servers use the new key and trust stores");
-                self.ends.track(SHOWN_TO, &loaded);
-                keys.accepting = loaded.config;
-            }
-            Some(Err(error)) => tracing::error!(
-                "the new key and trust stores for other servers cannot be used, keeping the old ones: {error}"
-            ),
-            None => {}
-        }
-        // Built from the same files, whose errors were logged above.
-        if let Some(Ok(loaded)) = connecting {
-            keys.connecting = loaded.config;
-        }
     }
 }
 
@@ -145,8 +103,7 @@ impl TlsHandshaker {
                 let reloads = async {
                     loop {
                         tokio::time::sleep(watched.reload_interval).await;
-                        watched.look();
-                        watched.ends.warn(SystemTime::now());
+                        watched.certificates.reload_during_start();
                     }
                 };
                 tokio::select! {
@@ -194,14 +151,14 @@ pub async fn accept(
         return Ok(Stream::Plain(stream));
     }
     let tls_handshaker = tls_handshaker.ok_or(HandshakeError::UnexpectedTls)?;
-    let (config, trust_store) =
-        (tls_handshaker.tls.keys.lock().accepting.clone(), tls_handshaker.tls.trust_store.clone());
+    let (keys, address) = (tls_handshaker.tls.keys.clone(), stream.peer_addr()?);
+    let config = keys.current().accepting.config.clone();
     let handshake = async move {
         match TlsAcceptor::from(config).accept(stream).into_fallible().await {
-            Ok(stream) => Ok(Encrypted { stream: stream.into(), side: Side::Server, trust_store }),
+            Ok(stream) => Ok(Encrypted::new(stream.into(), Side::Server, keys, address)),
             Err((error, stream)) => {
                 linger(stream).await;
-                Err(failed(&error, Side::Server, &trust_store))
+                Err(failed(&error, Side::Server, &keys))
             }
         }
     };
@@ -217,12 +174,12 @@ pub async fn connect(
     let Some(tls_handshaker) = tls_handshaker.filter(|tls_handshaker| tls_handshaker.tls.connects) else {
         return Ok(Stream::Plain(stream));
     };
-    let tls = &tls_handshaker.tls;
-    let (config, trust_store) = (tls.keys.lock().connecting.clone(), tls.trust_store.clone());
+    let keys = tls_handshaker.tls.keys.clone();
+    let config = keys.current().connecting.clone().expect("servers connect to each other");
     let handshake = async move {
         match TlsConnector::from(config).connect(address.ip().into(), stream).await {
-            Ok(stream) => Ok(Encrypted { stream: stream.into(), side: Side::Client, trust_store }),
-            Err(error) => Err(failed(&error, Side::Client, &trust_store)),
+            Ok(stream) => Ok(Encrypted::new(stream.into(), Side::Client, keys, address)),
+            Err(error) => Err(failed(&error, Side::Client, &keys)),
         }
     };
     tls_handshaker.run(handshake).await
@@ -241,12 +198,12 @@ async fn linger(mut stream: TcpStream) {
     let _ = timeout(LINGER, reads_out).await;
 }
 
-fn failed(error: &io::Error, side: Side, trust_store: &str) -> HandshakeError {
+fn failed(error: &io::Error, side: Side, keys: &Keys) -> HandshakeError {
     match tls_error(error) {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
             HandshakeError::TlsRejected
         }
-        Some(error) => HandshakeError::Tls(between_servers(error, side, trust_store)),
+        Some(error) => HandshakeError::Tls(between_servers(error, side, keys)),
         // Only a plaintext port or a stopping server closes without an alert.
         None if side == Side::Client => HandshakeError::TlsRejected,
         None => HandshakeError::Closed,

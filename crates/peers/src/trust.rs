@@ -37,6 +37,13 @@ pub struct Secrets {
 pub struct SharedSecrets(Arc<RwLock<Vec<Secret>>>);
 
 impl SharedSecrets {
+    /// Returns the secrets that a server would have after a start.
+    pub fn load(Secrets { configured, directory }: &Secrets) -> io::Result<SharedSecrets> {
+        let shared = SharedSecrets::default();
+        shared.set(configured, directory.as_deref().map(Secret::load).transpose()?.flatten().as_ref());
+        Ok(shared)
+    }
+
     /// Returns the HMAC-SHA-256 of `message` under each secret, the preferred one first. The message must start with a label that no
     /// other use of the secrets has.
     pub fn authenticate(&self, message: &[u8]) -> Vec<[u8; 32]> {

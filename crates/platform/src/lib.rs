@@ -4,6 +4,7 @@
 pub mod address;
 pub mod bandwidth_limit;
 pub mod clock;
+pub mod file_watch;
 pub mod host_probe;
 pub mod listen;
 pub mod log_rate_limit;

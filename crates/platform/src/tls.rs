@@ -1,96 +1,127 @@
-//! Tracks the expiry of this server's certificates, and logs TLS configurations.
+//! The key and trust stores of a running server (docs/reference/security.md, "Reloading").
+
+mod keys;
+mod presented;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use ostler_tls::{CertificateInfo, Loaded};
+use ostler_tls::{Loaded, Stores, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
-const DAY: Duration = Duration::from_secs(86_400);
-/// Maximum notice before an expiry. The notice is also capped at a quarter of the lifetime, because automatic renewal
-/// happens with a third left.
-const LONGEST_NOTICE: Duration = Duration::from_secs(30 * 86_400);
+pub use self::keys::{KeySet, Keys};
+pub use self::presented::{Assessment, PeerCertificate};
 
-/// The expiry of the current certificate for each kind of peer.
+/// Interval between checks of the files.
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The peers to which a certificate is presented.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Audience {
+    Servers,
+    Clients,
+    Https,
+}
+
+/// All stores of a server.
 #[derive(Debug, Default)]
-pub struct CertificateExpiry(Mutex<BTreeMap<&'static str, Expiry>>);
-
-#[derive(Debug)]
-struct Expiry {
-    subject: String,
-    ends: SystemTime,
-    /// Time of the first warning.
-    warn_from: SystemTime,
-    /// Time of the next warning.
-    next: SystemTime,
+pub struct Certificates {
+    all: Mutex<BTreeMap<Audience, Arc<Keys>>>,
+    /// The hosts in the server's own line.
+    hosts: Vec<String>,
+    is_started: AtomicBool,
 }
 
-impl CertificateExpiry {
-    /// Records the certificate that is now presented to `peers`.
-    pub fn track<C>(&self, peers: &'static str, loaded: &Loaded<C>) {
-        if let (Some(certificate), Some(ends)) = (&loaded.certificate, loaded.ends) {
-            self.add(peers, certificate, ends);
+impl Certificates {
+    pub fn for_hosts(hosts: Vec<String>) -> Certificates {
+        Certificates { hosts, ..Certificates::default() }
+    }
+
+    pub fn load(&self, audience: Audience, settings: &TlsSettings) -> Result<Arc<Keys>, TlsError> {
+        let keys = Arc::new(Keys::load(audience, settings)?);
+        self.all.lock().insert(audience, keys.clone());
+        Ok(keys)
+    }
+
+    pub fn get(&self, audience: Audience) -> Option<Arc<Keys>> {
+        self.all.lock().get(&audience).cloned()
+    }
+
+    pub fn all(&self) -> Vec<Arc<Keys>> {
+        self.all.lock().values().cloned().collect()
+    }
+
+    /// Ends the effect of [`reload_during_start`](Self::reload_during_start).
+    pub fn mark_started(&self) {
+        self.is_started.store(true, Ordering::Relaxed);
+    }
+
+    /// Like [`reload`](Self::reload), while the server cannot ask the other members yet.
+    pub fn reload_during_start(&self) {
+        if !self.is_started.load(Ordering::Relaxed) {
+            self.reload(|audience, new, old| audience.regression(new, old, &self.hosts));
         }
     }
 
-    fn add(&self, peers: &'static str, certificate: &CertificateInfo, ends: SystemTime) {
-        let life = ends.duration_since(certificate.begins).unwrap_or_default();
-        let warn_from = ends.checked_sub(LONGEST_NOTICE.min(life / 4)).unwrap_or(ends);
-        let expiry = Expiry { subject: certificate.subject.clone(), ends, warn_from, next: warn_from };
-        self.0.lock().insert(peers, expiry);
+    /// Uses changed files, unless `refusal` objects to the new stores, given those in use. Returns the causes for which files are
+    /// not in use.
+    pub fn reload(&self, refusal: impl Fn(Audience, &Stores, &Stores) -> Option<String>) -> Vec<String> {
+        let (mut causes, mut refused): (Vec<String>, Vec<(Arc<KeySet>, String)>) = Default::default();
+        for keys in self.all() {
+            let cause = keys.reload(|new, old| {
+                // A store that serves several ports is replaced on all of them, or on none.
+                let is_same = |set: &KeySet| {
+                    set.stores.chain() == new.chain() && new.chain() != old.chain()
+                        || set.stores.trusted() == new.trusted() && new.trusted() != old.trusted()
+                };
+                let earlier = refused.iter().find(|(set, _)| is_same(set)).map(|(_, cause)| cause.clone());
+                earlier.or_else(|| refusal(keys.audience, new, old))
+            });
+            refused.extend(keys.pending().zip(cause.clone()));
+            causes.extend(cause.filter(|cause| !causes.contains(cause)));
+        }
+        causes
     }
 
-    /// Returns the seconds until the earliest expiry, negative if it has passed. `None` if there are no certificates.
+    /// Returns the seconds until one of the server's certificates or of their authorities expires, negative if one has.
     pub fn seconds_left(&self, now: SystemTime) -> Option<i64> {
-        self.0.lock().values().map(|expiry| seconds_between(now, expiry.ends)).min()
-    }
-
-    /// Like [`seconds_left`](Self::seconds_left), but only for certificates within their warning period.
-    pub fn seconds_left_if_expiring(&self, now: SystemTime) -> Option<i64> {
-        let expiry = self.0.lock();
-        let due = expiry.values().filter(|expiry| expiry.warn_from <= now);
-        due.map(|expiry| seconds_between(now, expiry.ends)).min()
-    }
-
-    /// Warns once a day about certificates that expire soon. Call it every few seconds.
-    pub fn warn(&self, now: SystemTime) {
-        for (peers, subject, seconds_left) in self.take_due(now) {
-            let (hours, days) = (seconds_left / 3_600, seconds_left / 86_400);
-            if seconds_left < 0 {
-                tracing::error!(
-                    certificate = subject,
-                    "the certificate for {peers} has expired and they will refuse it: renew it"
-                );
-            } else if days >= 2 {
-                tracing::warn!(
-                    certificate = subject,
-                    "the certificate for {peers} expires in {days} days: renew it"
-                );
-            } else {
-                tracing::warn!(
-                    certificate = subject,
-                    "the certificate for {peers} expires in {hours} hours: renew it"
-                );
-            }
-        }
-    }
-
-    fn take_due(&self, now: SystemTime) -> Vec<(&'static str, String, i64)> {
-        let mut all = self.0.lock();
-        let due = all.iter_mut().filter(|(_, expiry)| expiry.next <= now);
-        due.map(|(peers, expiry)| {
-            expiry.next = now + DAY;
-            (*peers, expiry.subject.clone(), seconds_between(now, expiry.ends))
-        })
-        .collect()
+        let ends =
+            self.all().iter().filter_map(|keys| keys.current().path.iter().map(|it| it.ends).min()).min()?;
+        let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
+        Some(ends.duration_since(now).map_or_else(|over| -seconds(over.duration()).max(1), seconds))
     }
 }
 
-fn seconds_between(from: SystemTime, to: SystemTime) -> i64 {
-    let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    match to.duration_since(from) {
-        Ok(left) => seconds(left),
-        Err(over) => -seconds(over.duration()).max(1),
+impl Audience {
+    /// Describes a [regression](Stores::regression) for these peers.
+    pub fn regression(self, new: &Stores, old: &Stores, hosts: &[String]) -> Option<String> {
+        if self != Audience::Servers && new.has_unrelated_trust(old) {
+            let remedy = "add the new authority first, and remove the old one afterwards";
+            return Some(format!(
+                "{} has none of the authorities of its {self}; {remedy}",
+                new.trust_store()
+            ));
+        }
+        let cause = new.regression(old, hosts, self == Audience::Servers)?;
+        Some(format!(
+            "{self} may refuse the certificate in {}: {cause}",
+            new.settings().key_store.as_ref()?.path.display()
+        ))
+    }
+}
+
+impl fmt::Display for Audience {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Audience::Servers => "other servers",
+            Audience::Clients => "clients",
+            Audience::Https => "HTTPS clients",
+        })
     }
 }
 
@@ -107,40 +138,3 @@ pub fn log_loaded<C>(loaded: &Loaded<C>, what: &str) {
 /// The first byte of every TLS connection. A plaintext connection starts with a small length or a four-letter word
 /// instead.
 pub const FIRST_BYTE: u8 = 0x16;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn expiry_warnings_start_early_and_repeat_daily() {
-        let day = |day: u32| SystemTime::UNIX_EPOCH + day * DAY;
-        let ends = CertificateExpiry::default();
-        assert_eq!(ends.seconds_left(day(1)), None);
-        let certificate = |begins, ends| CertificateInfo {
-            subject: "CN=zk1".to_owned(),
-            names: Vec::new(),
-            begins: day(begins),
-            ends: day(ends),
-        };
-        ends.add("clients", &certificate(0, 365), day(365));
-        // A short-lived certificate is renewed late, so it causes no warning yet.
-        ends.add("other servers", &certificate(360, 368), day(368));
-        let due =
-            |day: SystemTime| ends.take_due(day).into_iter().map(|(peers, ..)| peers).collect::<Vec<_>>();
-        assert_eq!(due(day(334)), [""; 0]);
-        assert_eq!(
-            (ends.seconds_left(day(334)), ends.seconds_left_if_expiring(day(334))),
-            (Some(31 * 86_400), None)
-        );
-        assert_eq!(due(day(335)), ["clients"]);
-        assert_eq!(due(day(335) + DAY / 2), [""; 0]);
-        assert_eq!(due(day(336)), ["clients"]);
-        assert_eq!(due(day(366)), ["clients", "other servers"]);
-        assert_eq!(ends.seconds_left_if_expiring(day(366)), Some(-86_400));
-        // The certificate is renewed.
-        ends.add("clients", &certificate(366, 700), day(700));
-        assert_eq!(due(day(367)), ["other servers"]);
-        assert_eq!(ends.seconds_left(day(367)), Some(86_400));
-    }
-}

@@ -3,8 +3,11 @@
 //! `addauth digest` accepts any name with any password, and any client can put the result into the ACL of a new znode. Only the
 //! configuration can therefore vouch for a name. Other names get a fingerprint, which tells their passwords apart.
 
+use std::sync::Arc;
+
 use ostler_types::AuthId;
 use ostler_wire::changes::Author;
+use parking_lot::RwLock;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -21,8 +24,8 @@ const FINGERPRINT_BYTES: usize = 6;
 pub struct Authors {
     /// Whether only administrators see identities (`ostler.changeHistoryPublicAuthors`).
     pub need_admin: bool,
-    /// The `user:hash` of the super user and of the users in `ostler.admins`.
-    pub verified: Vec<String>,
+    /// The `user:hash` of the super user and of the users in `ostler.admins`. Clones share it, because it is reloaded.
+    pub verified: Arc<RwLock<Vec<String>>>,
     /// A random secret of this process. Without it, a fingerprint is of no use for guessing a password.
     pub key: [u8; 16],
 }
@@ -54,7 +57,7 @@ impl Authors {
 
     /// Returns `unverified:NAME#FINGERPRINT` for an identity whose name is only a claim.
     pub fn unverified(&self, identity: &AuthId) -> Option<AuthId> {
-        if identity.scheme != "digest" || self.verified.contains(&identity.id) {
+        if identity.scheme != "digest" || self.verified.read().contains(&identity.id) {
             return None;
         }
         // The truncation rules out length extension, so the prefixed key makes this a MAC.
@@ -96,7 +99,10 @@ mod tests {
 
     #[test]
     fn a_name_with_another_password_is_another_author() {
-        let authors = Authors { verified: vec![digest_auth_id("root:secret").id], ..Authors::default() };
+        let authors = Authors {
+            verified: Arc::new(vec![digest_auth_id("root:secret").id].into()),
+            ..Authors::default()
+        };
         assert_eq!(shown(&authors, "root:secret", false), ["ip:10.0.0.7", "digest:root"]);
         assert!(shown(&authors, "root:wrong", false)[2].starts_with("unverified:root#"));
 

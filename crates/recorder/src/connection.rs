@@ -134,7 +134,7 @@ pub(super) fn end_name(end: u8) -> Option<&'static str> {
 }
 
 /// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.
-pub const ENDS: [&str; 26] = [
+pub const ENDS: [&str; 27] = [
     "peer_closed",
     "socket_error",
     "no_session",
@@ -161,6 +161,7 @@ pub const ENDS: [&str; 26] = [
     "rebalanced",
     "status_answered",
     "timed_out",
+    "revoked",
 ];
 
 /// Value of [`Connection::end`] if the server exited without closing the connection, as in a power failure.
@@ -194,6 +195,7 @@ pub fn end_index(end: ConnectionEnd) -> usize {
         ConnectionEnd::Rebalanced => 23,
         ConnectionEnd::StatusAnswered => 24,
         ConnectionEnd::TimedOut => 25,
+        ConnectionEnd::Revoked => 26,
     }
 }
 

@@ -49,4 +49,6 @@ pub enum ConnectionEnd {
     StatusAnswered,
     /// A request arrived a whole session timeout after the previous one. The client can find out by a reconnect whether it was too late.
     TimedOut,
+    /// The client's certificate was revoked, or its user removed.
+    Revoked,
 }

@@ -3,7 +3,7 @@
 //!
 //! The state and the clients' replies do not depend on the recorder. It is therefore not replicated, and its contents may
 //! differ between servers ([decision 8](../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
-//! and never requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
+//! and failures, never ordinary requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
 //! `changes` answers queries of the state's change history.
 //!
@@ -14,10 +14,12 @@ mod changes;
 mod clients;
 mod connection;
 mod connection_end;
+mod denials;
 mod ended;
 mod evidence;
 mod hosts;
 mod identities;
+mod margins;
 mod notes;
 mod outages;
 mod proxies;
@@ -49,6 +51,7 @@ pub use evidence::{Evidence, Finding, ProxyVerdict};
 use hosts::Hosts;
 use identities::IdentityTable;
 pub use identities::display_name;
+pub use margins::{LAST_XIDS, Margin, MarginKind, SessionClient, near};
 pub use notes::LargePacket;
 use notes::Notes;
 use proxies::Proxies;
@@ -125,6 +128,8 @@ struct Records {
     last_stall: Option<(MonoTime, MonoTime)>,
     proxies: Proxies,
     hosts: Hosts,
+    margins: margins::Margins,
+    denials: denials::Denials,
     /// The periods in which no server had a quorum, oldest first.
     outages: Vec<Range<i64>>,
     changes: u64,
@@ -417,12 +422,7 @@ impl Recorder {
     /// Returns the name of the reason why the session's last local connection ended. Returns `Some(None)` while the
     /// connection is open, and `None` if no connection is recorded.
     pub fn last_end(&self, session: SessionId) -> Option<Option<&'static str>> {
-        let records = self.records.lock();
-        let history = match records.histories.get(&session) {
-            Some(history) => history,
-            None => &records.ended.get(&session)?.history,
-        };
-        Some(history.0.last()?.end_name())
+        Some(self.records.lock().newest(session)?.end_name())
     }
 
     /// Removes and returns the ended sessions, oldest first.
@@ -502,6 +502,10 @@ impl Records {
             connection.identity = *moved[index].get_or_insert_with(|| names.keep(text));
         }
         self.names = names;
+    }
+
+    fn newest(&self, session: SessionId) -> Option<&Connection> {
+        self.histories.get(&session).or_else(|| Some(&self.ended.get(&session)?.history))?.0.last()
     }
 
     /// Updates the record of a connection of a live or ended session.

@@ -1,6 +1,6 @@
 //! Unusual events of a session that do not fit into the compact records of its connections. Most sessions have none.
 
-use ostler_diagnosis::{LimitReached, Slowed};
+use ostler_diagnosis::{Denied, LimitReached, Slowed};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
 
@@ -13,7 +13,7 @@ const REJECTED_WITHIN_MS: i64 = 2_000;
 /// Requests that arrive within this time after a large reply may have been sent before it.
 const IN_FLIGHT_MS: i64 = 250;
 /// A series of events ends after this time without one.
-const SERIES_MS: i64 = 60_000;
+pub(super) const SERIES_MS: i64 = 60_000;
 /// Number of displaced connections on one server from which a session is listed as contested.
 const CONTESTED: u32 = 3;
 /// A session is listed as slowed for this long after the last report. Reports come once a second.
@@ -33,14 +33,17 @@ pub struct LargePacket {
 impl LargePacket {
     /// `path` comes from the client and has not been validated.
     pub fn new(op: i32, path: &[u8], bytes: usize) -> LargePacket {
-        let path = String::from_utf8_lossy(&path[..path.len().min(MAX_PATH_BYTES)]);
-        LargePacket { op, path: path.replace(char::is_control, "?").into(), bytes: clamp(bytes as u64) }
+        LargePacket { op, path: shown_path(path).into(), bytes: clamp(bytes as u64) }
     }
 
     /// The name of the operation.
     pub fn operation(&self) -> &'static str {
         ostler_wire::OpCode::from_code(self.op).map_or("unknown", ostler_wire::OpCode::name)
     }
+}
+
+pub(super) fn shown_path(path: &[u8]) -> String {
+    String::from_utf8_lossy(&path[..path.len().min(MAX_PATH_BYTES)]).replace(char::is_control, "?")
 }
 
 /// Events of one kind without a long gap between them.
@@ -90,6 +93,8 @@ pub(super) struct Incidents {
     pub(super) slowed: Option<Slowed>,
     /// The latest period in which its requests were refused at a limit. Not saved either.
     pub(super) limit_reached: Option<LimitReached>,
+    /// Not saved either.
+    pub(super) denied: Option<Denied>,
 }
 
 impl Incidents {

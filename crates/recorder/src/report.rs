@@ -137,6 +137,18 @@ impl Recorder {
         circumstances.outage_ms = outage_ms;
         circumstances.limit_reached =
             records.notes.get(&session).and_then(|notes| notes.incidents.as_ref()?.limit_reached.clone());
+        circumstances.denied =
+            records.notes.get(&session).and_then(|notes| notes.incidents.as_ref()?.denied.clone());
+        let closed = connections.last().filter(|last| last.end != 0);
+        let absence = match ended {
+            Some(ended) if ended.cause == Some(EndCause::Expired) => {
+                ended.peer().or(closed.map(Connection::peer)).zip(Some(ended.last_heard_ms))
+            }
+            Some(_) => None,
+            None => closed.map(|last| (last.peer(), last.closed_ms)),
+        };
+        circumstances.failed_handshakes =
+            absence.and_then(|(peer, from_ms)| records.failed_handshakes(peer.ip(), from_ms..=until_ms));
         let record = Record {
             version: VERSION,
             state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },

@@ -310,6 +310,7 @@ fn notes(fields: &mut &[u8]) -> Result<Notes, LoadError> {
         are_xids_exhausted: fields.try_get_u8()? != 0,
         incidents: option(fields, |fields| {
             Ok(Box::new(Incidents {
+                denied: None,
                 displaced: series(fields)?,
                 oversized: option(fields, |fields| Ok((packet(fields)?, fields.try_get_i64()?)))?,
                 rejected: option(fields, |fields| Ok((packet(fields)?, series(fields)?)))?,

@@ -3,3 +3,4 @@
 mod discovery;
 pub mod ensemble;
 pub mod quorum_logins;
+pub mod start_files;

@@ -5,8 +5,8 @@
 //! | other threads | purpose |
 //! |---|---|
 //! | `ostler-tls-N` | client TLS handshakes, at low priority; one per I/O thread. The I/O threads encrypt established connections |
-//! | `ostler-keys` | reloads key and trust stores |
-//! | `ostler-peers-tls` | peer TLS handshakes and store reloads; `ostler-peers` takes over established connections |
+//! | `ostler-files` | reloads stores and passwords, and checks the next start |
+//! | `ostler-peers-tls` | peer TLS handshakes; `ostler-peers` takes over established connections |
 //! | `ostler-names-N` | resolves client host names, if enabled |
 //! | `ostler-login-N` | Kerberos login steps, which may block on files or the network |
 //! | `ostler-catch-up` | reads the log for followers that are behind the entries in memory |

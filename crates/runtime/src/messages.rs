@@ -135,6 +135,8 @@ pub enum WorkerMessage {
     Paths(SyncSender<Vec<PathStats>>),
     /// List the addresses of TLS clients.
     Encrypted(SyncSender<Vec<SocketAddr>>),
+    /// Close the connections whose certificate is revoked.
+    CloseRevoked,
     /// Reset the connections' counters (`crst`).
     ResetConnections(SyncSender<()>),
     /// A liveness probe: reply at once.

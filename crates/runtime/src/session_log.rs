@@ -238,6 +238,7 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::TextAnswered => "four-letter word answered",
         ConnectionEnd::Shutdown => "server is stopping",
         ConnectionEnd::Rebalanced => "closed by an operator to balance the servers",
+        ConnectionEnd::Revoked => "its certificate was revoked, or its user removed",
         ConnectionEnd::TimedOut => {
             "no request was read for a whole session timeout; the client must reconnect"
         }
@@ -249,6 +250,7 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         | ConnectionEnd::ClientAhead
         | ConnectionEnd::Throttled
         | ConnectionEnd::AuthFailed
+        | ConnectionEnd::Revoked
         | ConnectionEnd::ReadTooLarge
         | ConnectionEnd::NotReading => {
             if log_rate_limit::due(Line::warning(why)).is_none() {

@@ -1,8 +1,10 @@
 //! The TLS record layer between a socket and its plaintext.
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::sync::Arc;
 
 use ostler_engine::Output;
+use ostler_platform::tls::PeerCertificate;
 use ostler_tls::rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use ostler_tls::rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic,
@@ -33,6 +35,7 @@ pub struct TlsSession {
     pub encryption: TlsStream,
     /// Plaintext that arrived with the end of the handshake.
     pub early: Vec<u8>,
+    pub(crate) certificate: Option<Arc<PeerCertificate>>,
 }
 
 /// Result of one read from the socket.

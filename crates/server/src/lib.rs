@@ -29,6 +29,7 @@ pub use ostler_platform::service_manager;
 pub use ostler_platform::side_task::abort_on_panic;
 pub use ostler_runtime::audit::AuditError;
 pub use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;
+pub use ostler_runtime::bootstrap::start_files::StartFiles;
 pub use ostler_runtime::client_io::logins::{LoginsError, missing_client_environment, missing_environment};
 pub use ostler_runtime::limits::memory::{Shortage, allocator_environment, guard_command};
 pub use quit_signal::log_state_on_quit;

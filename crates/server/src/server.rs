@@ -152,7 +152,6 @@ pub struct Server {
     /// The queue of TLS handshakes, if TLS is configured.
     handshakes: Option<Arc<Handshakes>>,
     handshake_threads: Vec<SideThread>,
-    key_watch: Option<Sender<()>>,
     /// Stops the memory monitor when dropped.
     memory_watch: Option<Sender<()>>,
     core: CoreSender,
@@ -222,7 +221,10 @@ impl Server {
         audit: Option<Arc<AuditLog>>,
         imported: Option<Imported>,
     ) -> Result<Server, StartError> {
-        let certificates = Arc::default();
+        let own_line =
+            config.ensemble.iter().filter_map(|ensemble| ensemble.servers.get(&ensemble.server_id));
+        let hosts = own_line.flat_map(|line| &line.addresses).map(|address| address.host.clone());
+        let certificates = Arc::new(ostler_platform::tls::Certificates::for_hosts(hosts.collect()));
         let waits_for = StartupStatus::default();
         ostler_platform::service_manager::follow(&waits_for);
         let web = HttpPorts::start(&config, &mut ports, &certificates, &waits_for)?;
@@ -321,6 +323,7 @@ impl Server {
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let (archive_sender, archive_events) = channel();
         let handshakes = secure.as_ref().map(|secure| secure.handshakes.clone());
+        handshakes.iter().for_each(|handshakes| handshakes.record_failures_in(&shared.recorder));
         let unified = secure.as_ref().filter(|secure| secure.is_unified).and(handshakes.clone());
         let (catch_up, log_reads) = links.as_ref().map(|_| CatchUpReader::new(&log, core.clone())).unzip();
         let (disk, log, snapshots) =
@@ -387,7 +390,6 @@ impl Server {
             worker_threads: Vec::new(),
             handshakes,
             handshake_threads: Vec::new(),
-            key_watch: None,
             memory_watch: None,
             core,
             state: shared.state.clone(),
@@ -477,10 +479,13 @@ impl Server {
             reporter.server.metrics.backups(),
         )?;
         let handle = context.server.clone();
+        let (checks, check_requests) = channel();
+        // Detached, so that a stop waits neither for files nor for peers.
+        drop(side_task::spawn("files", move || api::preflight::run(&context, &check_requests))?);
         let (questions, dumper, (dumps, dump_requests)) = (workers.questions, reporter.clone(), channel());
         self.side.push(side_task::spawn("report", move || {
             // This keeps the context, which the peer links hold weakly.
-            reporter.run(&questions, &dumps, |frontend, request| api.serve(frontend, request));
+            reporter.run(&questions, (&dumps, &checks), |frontend, request| api.serve(frontend, request));
         })?);
         self.side.push(side_task::spawn("dump", move || dumper.run_dumps(&dump_requests))?);
         if let Some(logins) = workers.logins {
@@ -514,7 +519,7 @@ impl Server {
         Ok(())
     }
 
-    fn launch_secure(&mut self, mut secure: TlsParts) -> std::io::Result<()> {
+    fn launch_secure(&mut self, secure: TlsParts) -> std::io::Result<()> {
         for (index, mut thread) in secure.threads.into_iter().enumerate() {
             let workers = self.workers.clone();
             let run = move || thread.run(ConnectionDispatcher::new(workers.clone()));
@@ -528,9 +533,6 @@ impl Server {
                 drop(side_task::spawn(&format!("names-{index}"), run)?);
             }
         }
-        let (watch, stop) = channel();
-        self.key_watch = Some(watch);
-        self.side.push(side_task::spawn("keys", move || secure.watch.run(&stop))?);
         Ok(())
     }
 
@@ -637,7 +639,6 @@ impl Server {
             handshakes.stop();
         }
         self.handshake_threads.into_iter().for_each(SideThread::join);
-        drop(self.key_watch);
         drop(self.memory_watch);
         for worker in &self.workers {
             worker.send(WorkerMessage::Stop);

@@ -11,38 +11,19 @@ const HIGH_SEQUENCE_NUMBER: u32 = 2_000_000_000;
 /// The expected version that matches every version.
 const ANY_VERSION: i32 = -1;
 
-/// The parents that have few sequence numbers left, or none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SequenceShortage {
-    /// Whether they have none.
-    pub is_exhausted: bool,
-    /// Sorted.
-    pub parents: Vec<String>,
-}
-
 impl State {
     /// Whether a counter is so far advanced that the state needs [`Settings::BOUNDED_COUNTERS`].
     pub fn has_high_counters(&self) -> bool {
         self.tree.with_high_counters().next().is_some()
     }
 
-    /// Returns the exhausted parents and then the nearly exhausted ones, omitting empty groups.
-    pub fn sequence_shortages(&self) -> Vec<SequenceShortage> {
-        let mut groups =
-            [true, false].map(|is_exhausted| SequenceShortage { is_exhausted, parents: Vec::new() });
-        for id in self.tree.with_high_counters() {
-            let next = self.tree.znodes.get(id).meta().cversion;
-            if next.cast_unsigned() >= HIGH_SEQUENCE_NUMBER {
-                let path = self.tree.znodes.path(id);
-                groups[usize::from(next >= 0)].parents.push(if path.is_empty() {
-                    "/".to_owned()
-                } else {
-                    path
-                });
-            }
-        }
-        groups.iter_mut().for_each(|group| group.parents.sort_unstable());
-        groups.into_iter().filter(|group| !group.parents.is_empty()).collect()
+    /// Returns the parents that have few sequence numbers left, each with that count.
+    pub fn sequence_shortages(&self) -> impl Iterator<Item = (String, u32)> {
+        self.tree.with_high_counters().filter_map(|id| {
+            let next = self.tree.znodes.get(id).meta().cversion.cast_unsigned();
+            let path = (next >= HIGH_SEQUENCE_NUMBER).then(|| self.tree.znodes.path(id))?;
+            Some((if path.is_empty() { "/".to_owned() } else { path }, (1_u32 << 31).saturating_sub(next)))
+        })
     }
 }
 

@@ -83,7 +83,6 @@ pub use change_log::{
     Author, ChangeKind, HistoryLimits, LoggedChange, LoggedTransaction, RestrictedAncestor,
 };
 pub use command::{AclEntry, Command, EndCause, EndCondition, MAX_BOOT, Operation};
-pub use counters::SequenceShortage;
 pub use deleted_ephemerals::EphemeralParent;
 pub use digest::TREE_DIGEST_VERSION;
 pub use enclosing::enclosing_subtree;

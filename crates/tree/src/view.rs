@@ -26,6 +26,17 @@ pub struct View<'s> {
 }
 
 impl State {
+    /// Visits the current znodes in `count` slots from `cursor` on, in no particular order. Returns the next cursor, or `None` at the end.
+    pub fn scan_znodes(&self, cursor: u32, count: u32, visit: impl FnMut(ZnodeKey)) -> Option<u32> {
+        let (znodes, next) = (&self.tree.znodes, cursor.saturating_add(count));
+        (cursor..next.min(znodes.slots()))
+            .map(ZnodeId)
+            .filter(|&id| znodes.slot(id).is_some())
+            .map(ZnodeKey)
+            .for_each(visit);
+        (next < znodes.slots()).then_some(next)
+    }
+
     /// The current znodes.
     #[inline]
     pub fn view(&self) -> View<'_> {

@@ -52,6 +52,7 @@ pub mod replay;
 mod request;
 mod response;
 mod set_watches;
+pub mod xid_report;
 
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::WatchEvent;

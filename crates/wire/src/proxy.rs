@@ -336,6 +336,9 @@ pub struct StatusDetails {
     /// Whether the server accepts [reports about hosts](crate::host_report).
     #[cfg_attr(feature = "serde", serde(default))]
     pub takes_host_reports: bool,
+    /// Whether the server accepts [reports of xids](crate::xid_report).
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub takes_xid_reports: bool,
 }
 
 impl StatusDetails {
@@ -348,6 +351,7 @@ impl StatusDetails {
             writer.boolean(self.is_degraded);
             writer.int(self.link_delay_ms.cast_signed());
             writer.boolean(self.takes_host_reports);
+            writer.boolean(self.takes_xid_reports);
         });
     }
 
@@ -360,6 +364,7 @@ impl StatusDetails {
             is_degraded: reader.boolean().ok()?,
             link_delay_ms: reader.int().ok()?.cast_unsigned(),
             takes_host_reports: reader.boolean().unwrap_or(false),
+            takes_xid_reports: reader.boolean().unwrap_or(false),
         })
     }
 }
@@ -540,6 +545,7 @@ mod tests {
             is_degraded: true,
             link_delay_ms: 7,
             takes_host_reports: true,
+            takes_xid_reports: true,
         };
         details.append_to(&mut bytes, 0);
         assert_eq!(Status::decode(&bytes[4..]), Ok(status.clone()));

@@ -65,7 +65,7 @@ serve_in_image() {
     [ -f "$config" ] || fail "there is no $config"
     read_flags
     # The server itself reports a configuration that cannot be used.
-    shown=$(ostler serve "$config" --print-config 2>/dev/null) || exec ostler serve "$config"
+    shown=$(ostler serve "$config" --settings-only --print-config 2>/dev/null) || exec ostler serve "$config"
     . mounts.sh
     . volumes.sh
     . other-images.sh
@@ -164,7 +164,7 @@ prepare_on_host() {
         trap - EXIT
         exit 1
     fi
-    shown=$("$program" serve "$config" --print-config)
+    shown=$("$program" serve "$config" --settings-only --print-config)
     # The pid file would create it.
     [ -d "$data" ] || [ "$(setting datadir.autocreate)" = true ] || fail "there is no dataDir $data, and datadir.autocreate is false. Mount it"
     old_log=$(setting ostler.takeOverLogDir)
@@ -221,7 +221,7 @@ find_server() {
     if [ -z "$is_image" ] && pid=$(recorded_server 2>/dev/null) && [ -n "$pid" ]; then use_flags_of "$pid" && show_addresses; fi
     find_address
     # This says why there is none.
-    [ -n "$port" ] || "$program" serve "$config" --print-config >/dev/null
+    [ -n "$port" ] || "$program" serve "$config" --settings-only --print-config >/dev/null
 }
 
 address() { case $host in *:*) echo "[$host]:$port" ;; *) echo "$host:$port" ;; esac; }

@@ -186,7 +186,7 @@ esac
 # ---- The server reads it, and says what it does not understand.
 
 # A setting may need one of the JVM's properties, as authProvider.1 needs the JAAS file.
-if ! problems=$(OSTLER_SERVER_JVMFLAGS=$flags ostler serve "$new" --id "$id" --print-config 2>&1 >/dev/null); then
+if ! problems=$(OSTLER_SERVER_JVMFLAGS=$flags ostler serve "$new" --id "$id" --settings-only --print-config 2>&1 >/dev/null); then
     mistakes=1
     printf '%s\n' "$problems" | awk -v place="$new:" '
         FNR == NR {above[FNR + 1] = substr($0, 3); next}

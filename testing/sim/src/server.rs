@@ -615,7 +615,7 @@ impl Server {
             held_limit: self.bounds.held_bytes,
             unsent_limit: self.bounds.unsent_bytes + max_frame,
             sessionless_timeout_ms: Millis(10_000),
-            auth: AuthSettings { super_digest: Some(SUPER.to_owned()), ..AuthSettings::default() },
+            auth: AuthSettings { super_digests: vec![SUPER.to_owned()], ..AuthSettings::default() },
             admission: gate,
             lease,
             availability_zone: None,

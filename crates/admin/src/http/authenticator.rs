@@ -1,11 +1,13 @@
 //! Verifies the passwords of HTTP clients, and determines their addresses behind a proxy.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use hyper::HeaderMap;
 use ostler_engine::{AuthSettings, SaslSettings, peer_id};
 use ostler_sasl::{ClientSession, ClientStep, Credentials, Failure, ServerSession, Step};
 use ostler_types::AuthId;
+use parking_lot::RwLock;
 
 use super::{Client, LoginThrottle};
 
@@ -14,19 +16,23 @@ const MAX_SASL_STEPS: usize = 8;
 
 pub struct Authenticator {
     /// The same settings as for the client ports.
-    pub settings: AuthSettings,
+    pub settings: RwLock<Arc<AuthSettings>>,
     /// `IPAuthenticationProvider.usexforwardedfor`: take the client's address from `X-Forwarded-For`.
     pub is_behind_proxy: bool,
     pub login_throttle: LoginThrottle,
 }
 
 impl Authenticator {
+    pub(crate) fn settings(&self) -> Arc<AuthSettings> {
+        self.settings.read().clone()
+    }
+
     /// Checks `user:password` against the JAAS file and returns the user's identities. Returns `None` if no JAAS file
     /// with passwords is configured.
     pub(crate) fn log_in(&self, credentials: &[u8]) -> Option<Result<Vec<AuthId>, Failure>> {
         // Kerberos needs tickets instead of passwords, and may block on the network.
-        let sasl = self.settings.sasl.as_ref().filter(|sasl| !sasl.mechanism.may_wait())?;
-        Some(log_in(sasl, credentials))
+        let sasl = self.settings().sasl.clone().filter(|sasl| !sasl.mechanism.may_wait())?;
+        Some(log_in(&sasl, credentials))
     }
 
     /// Returns the client's address. The last entry of `X-Forwarded-For` is the address that the proxy itself saw.
@@ -95,8 +101,11 @@ mod tests {
         let sasl =
             SaslSettings { mechanism, super_users: vec!["bob".to_owned()], allows_failed_clients: false };
         let settings = AuthSettings { sasl: Some(sasl), ..AuthSettings::default() };
-        let authenticator =
-            Authenticator { settings, is_behind_proxy: false, login_throttle: LoginThrottle::default() };
+        let authenticator = Authenticator {
+            settings: Arc::new(settings).into(),
+            is_behind_proxy: false,
+            login_throttle: LoginThrottle::default(),
+        };
         let log_in = |credentials: &str| authenticator.log_in(credentials.as_bytes()).unwrap().ok();
         assert_eq!(log_in("bob:secret").unwrap(), [AuthId::new("super", ""), AuthId::new("sasl", "bob")]);
         for refused in ["bob:wrong", "bob", "eve:secret"] {
@@ -109,7 +118,8 @@ mod tests {
         let address = |is_behind_proxy, header| {
             let headers = [("x-forwarded-for", "10.0.0.9"), ("x-forwarded-for", header)];
             let (settings, login_throttle) = (AuthSettings::default(), LoginThrottle::default());
-            let authenticator = Authenticator { settings, is_behind_proxy, login_throttle };
+            let authenticator =
+                Authenticator { settings: Arc::new(settings).into(), is_behind_proxy, login_throttle };
             let request = Request::of_test(Method::GET, "/", &headers, "");
             authenticator.address(&request.parts.headers, &request.client).to_string()
         };

@@ -40,10 +40,13 @@ pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Act
     let plain = Client { address: peer, local: local.ip(), is_encrypted: false, identities: Arc::default() };
     let stream = TrackedStream { stream, activity: activity.clone() };
     let Some(https) = https else { return serve_requests(stream, plain, activity, port).await };
-    match https.accept(stream, peer.ip()).await {
-        Ok((stream, identities)) => {
+    match https.accept(stream, peer).await {
+        Ok((stream, identities, revoked)) => {
             let client = Client { is_encrypted: true, identities, ..plain };
-            serve_requests(stream, client, activity, port).await;
+            tokio::select! {
+                () = serve_requests(stream, client, activity, port) => {}
+                () = revoked => {}
+            }
         }
         Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed on the HTTP port"),
     }

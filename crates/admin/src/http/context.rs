@@ -36,7 +36,7 @@ impl Context {
             server,
             api: Api::default(),
             authenticator: Authenticator {
-                settings,
+                settings: Arc::new(settings).into(),
                 is_behind_proxy,
                 login_throttle: LoginThrottle::new(audit),
             },

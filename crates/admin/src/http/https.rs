@@ -1,119 +1,41 @@
 //! HTTPS on the admin port, with the key of `ssl.quorum.*`.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use ostler_config::{AdminTls, ClientTls};
-use ostler_platform::tls::{CertificateExpiry, FIRST_BYTE, log_loaded};
+use ostler_platform::tls::{Audience, Certificates, FIRST_BYTE, Keys, log_loaded};
 use ostler_runtime::client_io::tls::identities_of;
-use ostler_tls::rustls::ServerConfig;
 use ostler_tls::rustls::pki_types::CertificateDer;
-use ostler_tls::{ClientAuth, ClientTrust, Reloader, TlsError, is_for_client, x509_id};
+use ostler_tls::{ClientAuth, Side, TlsError, is_for_client, x509_id};
 use ostler_types::AuthId;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// Interval for polling the key and trust store files. A change takes effect at the second poll.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-/// Names the audience of this certificate in expiry warnings.
-const SHOWN_TO: &str = "operators";
+const REVOCATION_POLL: Duration = Duration::from_secs(1);
 
 pub struct Https {
-    /// The TLS configuration for new connections.
-    current: Mutex<Arc<ServerConfig>>,
-    reloader: Mutex<Reloader<ServerConfig>>,
+    keys: Arc<Keys>,
     /// `admin.forceHttps`: whether plain HTTP is refused.
     pub(super) is_forced: bool,
-    /// `X509AuthenticationProvider.superUser`.
-    super_user: Option<String>,
-    /// `None` if the client ports do not request certificates.
-    clients: Option<ClientCheck>,
-    ends: Arc<CertificateExpiry>,
-}
-
-/// The certificate validation of the client ports. The HTTPS handshake itself uses a different trust store,
-/// `ssl.quorum.*`.
-struct ClientCheck {
-    trust: Mutex<Arc<ClientTrust>>,
-    reloader: Mutex<Reloader<ClientTrust>>,
-    /// `ssl.clientHostnameVerification`.
-    checks_names: bool,
-}
-
-impl ClientCheck {
-    fn load(config: &ClientTls) -> Result<ClientCheck, TlsError> {
-        let (loaded, reloader) = Reloader::client_trust(config.settings.clone())?;
-        let (trust, reloader) = (Mutex::new(loaded.config), Mutex::new(reloader));
-        Ok(ClientCheck { trust, reloader, checks_names: config.checks_client_names })
-    }
-
-    fn reload(&self) {
-        // The client ports read the same files and log the errors.
-        if let Some(Ok(loaded)) = self.reloader.lock().check() {
-            *self.trust.lock() = loaded.config;
-        }
-    }
-
-    fn accepts(&self, chain: &[CertificateDer<'_>], peer: IpAddr) -> bool {
-        let trust = self.trust.lock().clone();
-        let has_name = || chain.first().is_some_and(|own| is_for_client(own, peer.to_canonical(), None));
-        trust.accepts(chain) && (!self.checks_names || has_name())
-    }
+    /// The settings of the client ports, which decide on the identities of a certificate.
+    clients: Option<ClientTls>,
+    certificates: Arc<Certificates>,
 }
 
 impl Https {
-    /// Loads the keys, and registers the certificates with `ends` for expiry warnings.
+    /// Loads the keys, and adds them to `certificates`.
     pub fn load(
         config: &AdminTls,
         clients: Option<&ClientTls>,
-        ends: Arc<CertificateExpiry>,
+        certificates: Arc<Certificates>,
     ) -> Result<Https, TlsError> {
-        let (loaded, reloader) = Reloader::server(config.settings.clone())?;
-        log_loaded(&loaded, "admin HTTPS enabled");
-        ends.track(SHOWN_TO, &loaded);
-        Ok(Https {
-            current: Mutex::new(loaded.config),
-            reloader: Mutex::new(reloader),
-            is_forced: config.is_forced,
-            super_user: clients.and_then(|tls| tls.super_user.clone()),
-            clients: clients
-                .filter(|tls| tls.settings.client_auth != ClientAuth::None)
-                .map(ClientCheck::load)
-                .transpose()?,
-            ends,
-        })
-    }
-
-    /// Reloads the key and trust stores whenever their files change. Never returns.
-    pub(super) async fn watch(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let https = self.clone();
-            // This fails only when the runtime shuts down.
-            let _ = tokio::task::spawn_blocking(move || https.reload()).await;
-        }
-    }
-
-    fn reload(&self) {
-        match self.reloader.lock().check() {
-            Some(Ok(loaded)) => {
-                log_loaded(&loaded, "new HTTPS connections use the new key and trust stores");
-                self.ends.track(SHOWN_TO, &loaded);
-                *self.current.lock() = loaded.config;
-            }
-            Some(Err(error)) => {
-                tracing::error!(
-                    "failed to reload the key and trust stores for HTTPS, keeping the old ones: {error}"
-                );
-            }
-            None => {}
-        }
-        self.clients.iter().for_each(ClientCheck::reload);
-        self.ends.warn(SystemTime::now());
+        let keys = certificates.load(Audience::Https, &config.settings)?;
+        log_loaded(&keys.current().accepting, "admin HTTPS enabled");
+        Ok(Https { keys, is_forced: config.is_forced, clients: clients.cloned(), certificates })
     }
 
     /// Whether the client's first byte starts a TLS handshake.
@@ -122,22 +44,41 @@ impl Https {
         stream.peek(&mut first).await.is_ok_and(|count| count > 0) && first[0] == FIRST_BYTE
     }
 
-    /// Performs the TLS handshake. Returns the stream and the identities of the client's certificate, which are empty
-    /// if the client ports would reject it.
+    /// Performs the TLS handshake. Returns the stream, the identities of the client's certificate, and a future that completes when
+    /// that is revoked. There are no identities if the client ports would reject it.
     pub(super) async fn accept<S>(
         &self,
         stream: S,
-        peer: IpAddr,
-    ) -> std::io::Result<(TlsStream<S>, Arc<[AuthId]>)>
+        peer: SocketAddr,
+    ) -> std::io::Result<(TlsStream<S>, Arc<[AuthId]>, impl Future<Output = ()> + use<S>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = self.current.lock().clone();
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
-        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let is_accepted = self.clients.as_ref().is_none_or(|check| check.accepts(certificates, peer));
-        let name = certificates.first().filter(|_| is_accepted).and_then(x509_id);
-        let identities = name.map(|name| identities_of(name, self.super_user.as_deref())).unwrap_or_default();
-        Ok((stream, identities.into()))
+        let stream = TlsAcceptor::from(self.keys.current().accepting.config.clone()).accept(stream).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let accepted = chain.filter(|chain| self.is_accepted_as_client(chain, peer));
+        let super_user = self.clients.as_ref().and_then(|tls| tls.super_user.as_deref());
+        let identities =
+            accepted.and_then(|chain| x509_id(chain.first()?)).map(|name| identities_of(name, super_user));
+        let as_client =
+            self.certificates.get(Audience::Clients).and_then(|keys| keys.register(accepted, peer));
+        let presented = [self.keys.register(chain, peer), as_client];
+        let revoked = async move {
+            while !presented.iter().flatten().any(|certificate| certificate.is_revoked()) {
+                tokio::time::sleep(REVOCATION_POLL).await;
+            }
+        };
+        Ok((stream, identities.unwrap_or_default().into(), revoked))
+    }
+
+    fn is_accepted_as_client(&self, chain: &[CertificateDer<'_>], peer: SocketAddr) -> bool {
+        let Some(tls) = self.clients.as_ref().filter(|tls| tls.settings.client_auth != ClientAuth::None)
+        else {
+            return true;
+        };
+        let has_name = || chain.first().is_some_and(|own| is_for_client(own, peer.ip().to_canonical(), None));
+        let is_trusted = |keys: Arc<Keys>| keys.current().stores.refusal(chain, Side::Server).is_none();
+        self.certificates.get(Audience::Clients).is_some_and(is_trusted)
+            && (!tls.checks_client_names || has_name())
     }
 }

@@ -131,9 +131,6 @@ impl HttpServer {
         limits: Limits,
         https: Option<Arc<Https>>,
     ) {
-        if let Some(https) = &https {
-            self.runtime.spawn(https.clone().watch());
-        }
         let slots = Arc::new(ConnectionSlots::new(limits.connections));
         let (replies, requests) = (self.replies.clone(), self.requests.clone());
         let port = Arc::new(Port { routes, limits, https, slots, replies, requests });

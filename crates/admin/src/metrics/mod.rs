@@ -18,6 +18,7 @@ mod ensemble;
 mod latest;
 mod load;
 mod notes;
+mod outlook;
 mod process;
 pub mod prometheus;
 mod quota_sums;

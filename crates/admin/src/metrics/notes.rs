@@ -1,12 +1,12 @@
 //! Failures and warnings that the server reports about itself.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use ostler_analysis::limits::duration;
 use ostler_diagnosis::health::note::{Class, Kind, Note};
 use ostler_diagnosis::health::{Level, MEMBERS_CHANGE, about_to_expire, lost};
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::MemoryPressure;
-use ostler_tree::SequenceShortage;
 
 use super::Metrics;
 use super::table::Sources;
@@ -18,13 +18,10 @@ pub(crate) const RECENT_MINUTES: i64 = 10;
 pub(crate) const MIN_LOST_SESSIONS: usize = 20;
 /// A server whose requests take this long does not count as accepting writes.
 const STALLED_MS: u64 = 5_000;
-const DAY: i64 = 86_400;
 /// Duration of the warning after data was set aside.
-const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(DAY as u64);
+const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(86_400);
 /// Warn if a disk is projected to fill up within this time.
 const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
-/// Maximum number of paths in a note.
-const MAX_PATHS: usize = 5;
 const MIGRATION_TRIAL: &str = "session passwords are predictable, as in ZooKeeper; remove ostler.migrationTrial \
     when you no longer need a rollback";
 
@@ -70,13 +67,12 @@ impl Metrics {
             }
             notes.push(note);
         }
-        let Sources { certificates, backups, migration, .. } = &self.sources;
+        let Sources { backups, migration, .. } = &self.sources;
         let noted = |kind, message: Option<String>| message.map(|message| Note::with_message(kind, &message));
         let trial = migration.is_trial().then_some(MIGRATION_TRIAL);
         notes.extend(noted(Kind::WeakQuorum, self.weakness()));
         notes.extend(noted(Kind::ServerLines, self.lines_notice()));
         notes.extend(self.placement_notes());
-        notes.extend(certificates.seconds_left_if_expiring(SystemTime::now()).map(certificate_note));
         notes.extend(self.set_aside());
         notes.extend(noted(
             Kind::BackupsFailing,
@@ -84,7 +80,7 @@ impl Metrics {
         ));
         notes.extend(self.low_memory());
         notes.extend(self.full_disk());
-        notes.extend(self.sequence_notes());
+        notes.extend(self.outlook.lock().notes());
         notes.extend(noted(Kind::Migration, migration.note().or(trial).map(str::to_owned)));
         notes.extend(self.session_notes());
         notes.extend(
@@ -130,15 +126,10 @@ impl Metrics {
         (time < DISK_FULL_HORIZON).then(|| {
             Note::new(
                 Kind::DiskFilling,
-                format!("the disk of {directory} will be full in about {}", format_duration(time)),
+                format!("the disk of {directory} will be full in about {}", duration(time.as_secs())),
                 "free space, enlarge it, or set autopurge.purgeInterval if old snapshots fill it",
             )
         })
-    }
-
-    pub(crate) fn sequence_notes(&self) -> Vec<Note> {
-        let (shortages, is_bounded) = self.sources.state.sequence_shortages();
-        shortages.iter().map(|shortage| sequence_note(shortage, is_bounded)).collect()
     }
 
     /// Returns the notes about session expiry. Only the leader reports them, for the whole ensemble.
@@ -157,49 +148,10 @@ impl Metrics {
     }
 }
 
-/// Formats a duration in minutes, hours or days.
-fn format_duration(time: Duration) -> String {
-    match time.as_secs() / 3_600 {
-        0..=1 => format!("{} minutes", time.as_secs() / 60),
-        hours @ 2..=47 => format!("{hours} hours"),
-        hours => format!("{} days", hours / 24),
-    }
-}
-
-/// The text has no count of the remaining numbers, so that all servers report the same problem.
-fn sequence_note(SequenceShortage { is_exhausted, parents }: &SequenceShortage, is_bounded: bool) -> Note {
-    let named = match parents.split_at(parents.len().min(MAX_PATHS)) {
-        (named, []) => named.join(", "),
-        (named, others) => format!("{} and {} more", named.join(", "), others.len()),
-    };
-    let (extent, when) = if *is_exhausted { ("used up", "") } else { ("over 93% used", "will ") };
-    let effect = if is_bounded {
-        "fail"
-    } else {
-        "get negative numbers until all members have reached the leader with 0.6.0 or later"
-    };
-    let remedy = match &parents[..] {
-        [root] if root == "/" => "create sequential znodes under another parent",
-        _ => {
-            "stop the clients that use such a parent, remove it with `deleteall` in `ostler shell`, and create it again. \
-              If its children hold data, as for ClickHouse, first read \"Sequence numbers are used up\" in the troubleshooting guide"
-        }
-    };
-    let condition =
-        format!("the sequence numbers of {named} are {extent}, and sequential creates there {when}{effect}");
-    Note::new(Kind::SequenceNumbers, condition, remedy)
-}
-
-fn certificate_note(seconds_left: i64) -> Note {
-    let condition = match seconds_left {
-        0.. => format!("a certificate of this server expires in {} days", seconds_left / DAY),
-        _ => "a certificate of this server has expired".to_owned(),
-    };
-    Note::new(Kind::Certificate, condition, "renew it")
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use ostler_datadir::lost_data::SetAside;
 
     use super::super::table::tests::idle_metrics;
@@ -214,7 +166,7 @@ mod tests {
     #[test]
     fn data_that_was_set_aside_is_reported_for_a_day() {
         let mut metrics = idle_metrics();
-        for (ago, warnings) in [(DAY as u64 - 60, 1), (DAY as u64 + 60, 0)] {
+        for (ago, warnings) in [(86_400 - 60, 1), (86_400 + 60, 0)] {
             let at = SystemTime::now() - Duration::from_secs(ago);
             metrics.sources.set_aside = Some(SetAside { dir: "/data/ostler.damaged-x".into(), at });
             let classes = Vec::from_iter(metrics.notes().iter().map(|note| note.class));
@@ -224,23 +176,5 @@ mod tests {
                     .contains("ostler_data_set_aside_timestamp_seconds\t")
             );
         }
-    }
-
-    #[test]
-    fn durations_use_minutes_hours_or_days() {
-        let format_duration = |minutes: u64| format_duration(Duration::from_secs(minutes * 60));
-        assert_eq!(
-            [5, 119, 120, 47 * 60, 75 * 60].map(format_duration),
-            ["5 minutes", "119 minutes", "2 hours", "47 hours", "3 days"]
-        );
-    }
-
-    #[test]
-    fn an_expiring_certificate_causes_a_warning() {
-        assert_eq!(
-            certificate_note(12 * DAY + 7).to_string(),
-            "a certificate of this server expires in 12 days; renew it"
-        );
-        assert_eq!(certificate_note(-1).to_string(), "a certificate of this server has expired; renew it");
     }
 }

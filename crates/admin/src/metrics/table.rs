@@ -13,7 +13,7 @@ use ostler_engine::{
 };
 use ostler_fairness::Totals;
 use ostler_platform::clock;
-use ostler_platform::tls::CertificateExpiry;
+use ostler_platform::tls::Certificates;
 use ostler_runtime::audit::AuditStats;
 use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
@@ -40,7 +40,7 @@ pub struct Sources {
     /// All zeros without TLS.
     pub tls: Arc<TlsStats>,
     /// Empty without TLS.
-    pub certificates: Arc<CertificateExpiry>,
+    pub certificates: Arc<Certificates>,
     /// All zeros without an audit log.
     pub audit: Arc<AuditStats>,
     pub log: Arc<LogStats>,
@@ -85,6 +85,7 @@ pub struct Metrics {
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
     quota_sums: Latest<QuotaSums>,
+    pub(super) outlook: Mutex<super::outlook::Outlook>,
     pub(super) last_cause: Mutex<super::slowdown::LastCause>,
     pub(super) latest_limits: Latest<Vec<(String, Limits)>>,
 }
@@ -106,6 +107,7 @@ impl Metrics {
             startup_snapshot,
             namespaces,
             quota_sums,
+            outlook: Mutex::default(),
             last_cause: Mutex::default(),
             latest_limits,
         }
@@ -279,6 +281,7 @@ impl Metrics {
         }
         rows.extend(self.replication_latencies());
         rows.extend(self.service_rows());
+        rows.extend(self.outlook_rows());
         rows.extend(self.quotas());
         rows.extend(self.namespaces());
         rows
@@ -446,7 +449,7 @@ impl Metrics {
         let expiry = self.sources.status.lock().expiry;
         let applied = state.summary().applied.0;
         let certificate = certificates.seconds_left(SystemTime::now()).map(|left| {
-            let help = "Time until this server's first certificate expires, seconds; negative once expired";
+            let help = "Time until a certificate or CA of this server expires, seconds; negative after";
             Metric::gauge("ostler_certificate_seconds_left", help, left)
         });
         let mut rows = vec![

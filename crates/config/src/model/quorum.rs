@@ -59,3 +59,10 @@ pub enum NameCheck {
     /// Host names are not verified.
     Off,
 }
+
+impl QuorumSecurity {
+    /// Returns the stores, unless only HTTPS uses them.
+    pub fn tls_in_use(&self) -> Option<&TlsSettings> {
+        self.tls.as_ref().filter(|_| self.has_tls || self.is_unified)
+    }
+}

@@ -54,7 +54,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "DigestAuthenticationProvider.superDigest",
         "(none)",
         "user:base64",
-        "Sets the digest of the super user, who bypasses all ACLs.",
+        "Sets the digest of the super user, who bypasses all ACLs. Separate several with commas.",
     ),
     honoured(
         "IPAuthenticationProvider.usexforwardedfor",

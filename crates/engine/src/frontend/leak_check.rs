@@ -11,6 +11,7 @@ impl Frontend {
     /// The pattern lists every field, so that a new queue cannot be forgotten.
     pub fn leak_check(&self, now: MonoTime) -> Vec<(&'static str, usize)> {
         let Frontend {
+            may_have_old_logins: _,
             id: _,
             settings: _,
             state: _,

@@ -27,7 +27,7 @@ use super::extensions::records::{is_record, is_record_read};
 use super::limits::refusals::{ErrorBody, LIMIT_REACHED};
 use super::request::request_queue::Wait;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
-use super::session::assessment::JAVA_REPLY_BYTES;
+use super::stats::incidents::LARGE_REPLY_BYTES;
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
 
@@ -235,6 +235,9 @@ impl Frontend {
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
         self.charge_visits(cx.id, cursor.counted(), cx.now);
+        if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
+            self.note_denied(cx.id, request, cursor.denied, cx.now);
+        }
         if result == Ok(false) { None } else { Some(result.map(drop)) }
     }
 
@@ -246,12 +249,15 @@ impl Frontend {
         request: &ClientRequest<'_>,
         result: Result<(), ErrorCode>,
     ) {
-        let (connection, op) = (&mut self.connections[cx.id], request.operation.nearest());
         if let Err(error) = result {
-            connection.reply_error(ErrorBody::None, cx.xid, cx.view.zxid(), error);
+            self.connections[cx.id].reply_error(ErrorBody::None, cx.xid, cx.view.zxid(), error);
+            if error == ErrorCode::NoAuth {
+                self.note_denied(cx.id, request, None, cx.now);
+            }
         }
+        let (connection, op) = (&self.connections[cx.id], request.operation.nearest());
         let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
-        if bytes > JAVA_REPLY_BYTES {
+        if bytes > LARGE_REPLY_BYTES {
             self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
         }
         self.answered_with(cx.id, (op, bytes), cx.xid, cx.view.zxid(), cx.received, cx.now);

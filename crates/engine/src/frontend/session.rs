@@ -3,6 +3,7 @@
 //! This folder may use `request`, `connection`, `stats` and `limits`. It sets the phase, session and identities of a connection.
 
 pub(super) mod assessment;
+mod credentials;
 mod disconnects;
 mod handshake;
 pub(super) mod leases;

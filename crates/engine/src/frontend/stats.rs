@@ -5,6 +5,7 @@
 
 mod audit;
 pub(super) mod histogram;
+pub(super) mod incidents;
 pub(super) mod latency;
 pub(super) mod namespaces;
 pub(super) mod path_stats;
@@ -206,7 +207,7 @@ impl ConnectionStats {
     pub(super) fn answered(&mut self, op: OpCode, xid: Xid, zxid: Zxid) {
         self.sent += 1;
         self.last_op = Some(op);
-        if xid.0 >= 0 {
+        if ostler_wire::xid_report::is_counted(xid) {
             self.last_xid = Some(xid);
         }
         if zxid.0 >= 0 {

@@ -54,6 +54,9 @@ impl Frontend {
         if let Some(action) = action {
             action.push_urgent(&mut self.commands, require(state)?);
         }
+        if request.body.len() > self.settings.max_frame / 2 {
+            self.note_large_write(id, request, now);
+        }
         let start = self.assign_sequence(id);
         match action {
             None => self.push_write(id, request, &mut write),

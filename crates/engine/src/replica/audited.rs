@@ -78,7 +78,7 @@ impl Replica {
     }
 
     /// Whether a connection of this server has made this write.
-    fn is_attached(&self, id: WriteId) -> bool {
+    pub(super) fn is_attached(&self, id: WriteId) -> bool {
         self.attached.get(&id.session).is_some_and(|&(generation, _)| generation == id.generation)
     }
 

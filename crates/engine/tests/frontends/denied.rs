@@ -6,7 +6,7 @@ use ostler_tree::Tenant;
 use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode, Perms};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
-use ostler_wire::multi::WriteOp;
+use ostler_wire::multi::{ReadOp, WriteOp};
 use ostler_wire::{AclEntry, OpCode, Request, SetWatches};
 
 use crate::records::connect_as;
@@ -184,4 +184,24 @@ fn the_watches_of_a_client_that_may_read_none_of_their_znodes_do_not_count() {
     world.must(owner, &get("/a", true));
     assert_eq!(world.call(stranger, 1, &get("/a/1", true))[0].err, code(ErrorCode::NoAuth));
     assert_eq!(world.call(stranger, 1, &get("/a/2", true))[0].err, code(ErrorCode::QuotaExceeded));
+}
+
+#[test]
+fn each_denied_request_is_recorded_with_the_denied_path() {
+    let mut world = tenants::world();
+    let (owner, stranger) = (owner(&mut world), stranger(&mut world));
+    world.must(owner, &set_acl("/a/1", None));
+    let reads = ["/a/2", "/a/1"].map(|path| ReadOp::GetData { path: path.into() });
+    let requests = [
+        get("/a/1", false),
+        set("/a/1", b""),
+        Request::Multi([sets("/a/2"), sets("/a/1")].concat()),
+        Request::MultiRead(reads.into()),
+    ];
+    for (count, request) in (1..).zip(requests) {
+        world.call(owner, 1, &request);
+        world.call(stranger, 1, &request);
+        let [(_, denied)] = world.recorder.denied_recently().try_into().unwrap();
+        assert_eq!((world.recorder.denied_total(), &*denied.path), (count, "/a/1"), "{}", denied.operation);
+    }
 }

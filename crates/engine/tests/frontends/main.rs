@@ -18,6 +18,7 @@ mod large_reads;
 mod limits;
 mod lists;
 mod long_replies;
+mod margins;
 mod memory;
 mod order;
 mod permissions;

@@ -220,6 +220,7 @@ pub struct World {
     /// Requests for snapshots: frontend, connection and request. The test has to answer them.
     pub snapshot_reads: Vec<(usize, ConnToken, SnapshotRead)>,
     pub audited: Arc<Audited>,
+    pub recorder: Arc<Recorder>,
     busy: bool,
 }
 
@@ -297,7 +298,7 @@ impl World {
             nonce: 7,
             snap_count: 100_000,
             snap_bytes: None,
-            recorder,
+            recorder: recorder.clone(),
             audit: Some(audited.clone()),
         };
         let replica = Replica::new(settings, state.clone(), inboxes.clone());
@@ -325,6 +326,7 @@ impl World {
         };
         let core = Core::new(settings, replicator, replica, lease, frontends.len(), now);
         let mut world = World {
+            recorder,
             now,
             state,
             core,
@@ -717,7 +719,7 @@ impl World {
 fn auth() -> AuthSettings {
     let ops = acl::digest_auth_id("ops:ops");
     AuthSettings {
-        super_digest: Some(acl::digest_auth_id("super:admin").id),
+        super_digests: vec![acl::digest_auth_id("super:admin").id],
         admins: vec![Acl { perms: Perms::ADMIN, id: ops }].into(),
         ..AuthSettings::default()
     }

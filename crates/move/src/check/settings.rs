@@ -142,8 +142,12 @@ fn is_same(one: &ServerConfig, other: &ServerConfig) -> bool {
     let servers = |config: &ServerConfig| {
         config.ensemble.clone().map(|ensemble| (ensemble.server_id, ensemble.servers))
     };
-    let rest =
-        |config: &ServerConfig| ServerConfig { given: String::new(), ensemble: None, ..config.clone() };
+    let rest = |config: &ServerConfig| ServerConfig {
+        given: String::new(),
+        file: None,
+        ensemble: None,
+        ..config.clone()
+    };
     servers(one) == servers(other) && rest(one) == rest(other)
 }
 

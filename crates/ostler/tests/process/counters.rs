@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::server::{Server, block_on, run, text};
+use crate::server::{Server, block_on, run, text, wait_for};
 
 /// Returns the output of a command, or its error message.
 fn ostler(line: &str) -> Result<String, String> {
@@ -49,7 +49,7 @@ fn an_exhausted_parent_is_reported_until_it_is_recreated() {
     shell(&server, "deleteall /p").unwrap();
     shell(&server, "create /p").unwrap();
     assert_eq!(shell(&server, "create -s /p/a").unwrap(), "Created /p/a0000000000\n");
-    assert!(!status().contains(REPORT));
+    wait_for("the end of the report", || !status().contains(REPORT));
 }
 
 #[test]

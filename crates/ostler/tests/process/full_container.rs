@@ -159,6 +159,7 @@ fn call_routes(ensemble: &Ensemble, id: u8, parent: &str, session: SessionId) {
     {
         let targets = match path.strip_prefix("/api/v1/") {
             Some("search") => vec![format!("{path}?text=1&limit=500")],
+            Some("words/") => vec![format!("{path}srvr")],
             Some("servers/") => vec![format!("{path}{id}")],
             Some("sessions") => vec![format!("{path}?paged=false"), format!("{path}?path={parent}")],
             Some("sessions/") => vec![format!("{path}{session}")],

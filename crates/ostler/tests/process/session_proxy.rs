@@ -1,6 +1,6 @@
 //! `ostler proxy`, with a client that never reconnects: any error shows that it has noticed something.
 
-mod bad_input;
+pub mod bad_input;
 mod exits;
 mod identities;
 mod limits;
@@ -100,6 +100,6 @@ fn server_of(client: &Client, ensemble: &Ensemble, ids: &[u8]) -> u8 {
     })
 }
 
-async fn create(client: &Client, path: &str) {
+pub async fn create(client: &Client, path: &str) {
     client.create(path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use ostler_config::{NameCheck, NameChecks, QuorumSecurity};
-use ostler_platform::tls::CertificateExpiry;
+use ostler_platform::tls::Certificates;
 use ostler_tls::{Authority, Issued, StoreFile, TlsSettings};
 
 use super::*;
@@ -203,10 +203,10 @@ fn a_name_fits_the_address_that_it_stands_for() {
 fn new_files_count_for_new_connections() {
     let files = Files::new();
     let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), NameCheck::Required);
-    let ends = Arc::<CertificateExpiry>::default();
+    let ends = Arc::<Certificates>::default();
     let tls = PeerTls::load(&security, ends.clone()).unwrap().unwrap();
-    let hours_left = || ends.seconds_left(SystemTime::now()).unwrap() / 3_600;
-    assert!(hours_left() < 2);
+    let in_use = || ends.all()[0].current().stores.chain().to_vec();
+    let first = in_use();
     let settings = PeerSettings { tls: Some(Arc::clone(&tls)), ..PeerSettings::default() };
     let mut one = Server::asking(settings, myself(1), Arc::new(At("127.0.0.1")));
     let mut two = start(2, &security, "127.0.0.1");
@@ -216,9 +216,8 @@ fn new_files_count_for_new_connections() {
     let key = other.authority.server(&["127.0.0.1".to_owned()], 5 * HOUR).unwrap();
     std::fs::write(&security.tls.as_ref().unwrap().key_store.as_ref().unwrap().path, key.pem().reveal())
         .unwrap();
-    tls.look();
-    tls.look();
-    assert!(hours_left() > 2, "the new certificate counts");
+    ends.reload_during_start();
+    assert_ne!(in_use(), first, "the new certificate counts");
     assert_eq!(one.send(&two, b"goes on"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["goes on"]);
     let mut three = other.start(3, ONLY_TLS, &key);

@@ -5,10 +5,9 @@ use std::io::{self, Write};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Prints an error for which the process exits. It does not need the log to be started.
-pub fn print_fatal(message: &str) {
-    let prefix = if is_connected() { prefix(Level::ERROR) } else { "" };
-    format!("ostler: {message}").lines().for_each(|line| eprintln!("{prefix}{line}"));
+/// Returns the start of an error's lines on standard error. It does not need the log to be started.
+pub fn error_prefix() -> &'static str {
+    if is_connected() { prefix(Level::ERROR) } else { "" }
 }
 
 #[derive(Clone)]

@@ -1,5 +1,6 @@
 //! The client's requests: kept until they are answered, and renumbered for the record of writes in doubt.
 
+mod counter;
 mod forwarding;
 
 use std::collections::VecDeque;
@@ -135,6 +136,8 @@ pub(super) struct Requests {
     /// The largest zxid of a reply in order. Every unanswered write has a larger one.
     pub(super) answered_through: Zxid,
     last_number: i32,
+    #[serde(skip)]
+    counter: counter::Counter,
     overtaking: VecDeque<Overtaking>,
     /// The sum of `pings` of the requests.
     #[serde(default)]

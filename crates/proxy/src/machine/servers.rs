@@ -164,6 +164,10 @@ impl Server {
         self.details.is_some_and(|details| details.takes_host_reports)
     }
 
+    pub fn takes_xid_reports(&self) -> bool {
+        self.details.is_some_and(|details| details.takes_xid_reports)
+    }
+
     /// Whether it is likely to accept a session.
     fn is_usable(&self) -> bool {
         match self.health {

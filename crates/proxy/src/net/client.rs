@@ -224,14 +224,22 @@ impl Client {
         }
     }
 
-    /// Queues a report for the session's server, which closes its connection at the expiry.
     fn report_host(&self, host_answers: Option<bool>, cx: &mut Context) {
-        if let Some(&key) = self.server.as_ref().map(|(key, _)| key).or(self.tried.last())
-            && let Some(report) = self.relay.host_report(host_answers)
-            && cx.servers.get(key).is_some_and(Server::takes_host_reports)
+        if let Some(report) = self.relay.host_report(host_answers)
+            && let Some(reports) = self.reports(Server::takes_host_reports, cx)
         {
-            cx.host_reports.entry(key).or_default().insert(report.session, report);
+            reports.hosts.insert(report.session, report);
         }
+    }
+
+    /// Returns the queue for the session's server, if that `takes` the report. It closes its connection at the expiry.
+    fn reports<'c>(
+        &self,
+        takes: fn(&Server) -> bool,
+        cx: &'c mut Context,
+    ) -> Option<&'c mut super::event_loop::Reports> {
+        let &key = self.server.as_ref().map(|(key, _)| key).or(self.tried.last())?;
+        cx.servers.get(key).is_some_and(takes).then(|| cx.reports.entry(key).or_default())
     }
 
     /// Whether input is waiting that [`serve`](Self::serve) would take.
@@ -270,6 +278,11 @@ impl Client {
             self.discard_input(cx, now);
         }
         self.probe_host(cx, now);
+        if let Some(report) = self.relay.take_xid_report(now)
+            && let Some(reports) = self.reports(Server::takes_xid_reports, cx)
+        {
+            reports.xids.insert(report.session, report);
+        }
         self.handle_exit(cx);
         self.write(now);
         let handshakes =

@@ -16,6 +16,7 @@ use ostler_tls::rustls::ClientConfig;
 use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::host_report::HostReport;
+use ostler_wire::xid_report::XidReport;
 use slab::Slab;
 
 use super::client::Client;
@@ -86,13 +87,20 @@ impl Source {
     }
 }
 
+/// The unsent reports for one server, at most one of each kind for a session.
+#[derive(Default)]
+pub(super) struct Reports {
+    pub(super) hosts: BTreeMap<SessionId, HostReport>,
+    pub(super) xids: BTreeMap<SessionId, XidReport>,
+}
+
 /// The state that clients and monitors share.
 pub(super) struct Context {
     pub(super) settings: Settings,
     pub(super) servers: Servers,
     pub(super) handshakes: Handshakes,
     /// The reports that wait for the monitor of each server.
-    pub(super) host_reports: BTreeMap<ServerKey, BTreeMap<SessionId, HostReport>>,
+    pub(super) reports: BTreeMap<ServerKey, Reports>,
     /// Number of probes that may still advance in this iteration.
     pub(super) probes_left: usize,
     pub(super) metrics: Arc<Metrics>,
@@ -163,7 +171,7 @@ impl EventLoop {
                 settings,
                 servers,
                 handshakes: Handshakes::default(),
-                host_reports: BTreeMap::new(),
+                reports: BTreeMap::new(),
                 probes_left: PROBES_PER_ITERATION,
                 metrics,
                 scratch,

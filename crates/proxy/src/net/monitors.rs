@@ -53,9 +53,10 @@ impl Monitors {
             }
             monitor.serve(key, cx, now);
         }
-        for (key, reports) in std::mem::take(&mut cx.host_reports) {
+        for (key, reports) in std::mem::take(&mut cx.reports) {
             if let Some(monitor) = self.0.get_mut(&key).filter(|monitor| monitor.has_status) {
-                reports.values().for_each(|report| report.encode(&mut monitor.unsent));
+                reports.hosts.values().for_each(|report| report.encode(&mut monitor.unsent));
+                reports.xids.values().for_each(|report| report.encode(&mut monitor.unsent));
                 monitor.serve(key, cx, now);
             }
         }

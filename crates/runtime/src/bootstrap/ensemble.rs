@@ -14,7 +14,7 @@ use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupS
 use ostler_peers::{Myself, NameDefault, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use ostler_platform::listen::{self, PortUse};
 use ostler_platform::startup::StartupStatus;
-use ostler_platform::tls::CertificateExpiry;
+use ostler_platform::tls::Certificates;
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
 use ostler_types::member::ServerSpec;
@@ -66,7 +66,7 @@ pub fn open(
     sender: &CoreSender,
     events: &Receiver<CoreEvent>,
     waits_for: &StartupStatus,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
 ) -> Result<Opened, BootstrapError> {
     autocreate::check_directories(&config.data)?;
     let memory = Memory::before_start(config.memory_limit);
@@ -94,7 +94,7 @@ fn open_within(
     config: &ServerConfig,
     (sender, events): (&CoreSender, &Receiver<CoreEvent>),
     waits_for: &StartupStatus,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
     limits: RecoveryLimits<'_>,
 ) -> Result<Opened, BootstrapError> {
     let (directory, _) = recovery::directories(&config.data);
@@ -176,7 +176,7 @@ fn open_within(
 pub fn open_recovered(
     config: &ServerConfig,
     sender: &CoreSender,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
     match config.ensemble.as_ref().filter(|_| !config.is_standalone()) {
@@ -206,7 +206,7 @@ fn initialize(
     (mut member, candidate): (Member<'_>, Candidate),
     (sender, events): (&CoreSender, &Receiver<CoreEvent>),
     waits_for: &StartupStatus,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
 ) -> Result<Opened, BootstrapError> {
     let (node, prior_data) = match &candidate {
         Candidate::Empty(unborn) => (unborn.node, unborn.prior_data.clone()),
@@ -297,7 +297,7 @@ fn resume(
     ensemble: &EnsembleConfig,
     directory: &Path,
     sender: &CoreSender,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
     let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
@@ -357,7 +357,7 @@ fn start_peers(
     directory: &Path,
     (myself, sole_voter): (Myself, Option<SoleVoter>),
     sender: &CoreSender,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
 ) -> Result<(Peers, Arc<PeerAddressBook>, Arc<NameDefault>), BootstrapError> {
     let from_any_address = config.quorum.from_any_address.clone();
     let policy = PeerPolicy { has_reconfig: config.reconfig_enabled, from_any_address, sole_voter };
@@ -386,18 +386,21 @@ fn start_peers(
     Ok((peers, address_book, names))
 }
 
+pub(super) fn configured_secrets(config: &ServerConfig) -> Result<Vec<Secret>, BootstrapError> {
+    Ok(match (&config.quorum.secret_file, &config.quorum.logins) {
+        (Some(file), _) => Secret::read_all(file)?,
+        (None, Some(logins)) => quorum_logins::secrets(logins)?,
+        (None, None) => Vec::new(),
+    })
+}
+
 /// Loads the secrets and certificates for peer connections. A generated secret is kept in `directory`.
 pub fn peer_settings(
     config: &ServerConfig,
     directory: &Path,
-    certificates: &Arc<CertificateExpiry>,
+    certificates: &Arc<Certificates>,
 ) -> Result<PeerSettings, BootstrapError> {
-    let configured = match (&config.quorum.secret_file, &config.quorum.logins) {
-        (Some(file), _) => Secret::read_all(file)?,
-        (None, Some(logins)) => quorum_logins::secrets(logins)?,
-        (None, None) => Vec::new(),
-    };
-    let secrets = Secrets { configured, directory: Some(directory.to_owned()) };
+    let secrets = Secrets { configured: configured_secrets(config)?, directory: Some(directory.to_owned()) };
     let versions = config.peer_versions.as_ref();
     Ok(PeerSettings {
         versions: versions

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use ostler_config::{JAAS_FILE, JvmFlags, SaslConfig, ServerConfig};
-use ostler_engine::{FrontendId, LoginStep, SaslSettings};
+use ostler_config::{JAAS_FILE, JvmFlags, SaslConfig, ServerConfig, SuperDigest};
+use ostler_engine::{AuthSettings, DigestAlgorithm, FrontendId, LoginStep, SaslSettings};
 use ostler_sasl::jaas::{self, JaasError, JaasFile};
 use ostler_sasl::{Mechanism, SectionError, ServerSettings};
 use parking_lot::Mutex;
@@ -40,7 +40,39 @@ enum Cause {
     Section(#[from] SectionError),
 }
 
-/// Reads the JAAS file. It is not reloaded: new users need a restart.
+impl LoginsError {
+    /// Whether a start avoids this error, by setting a [missing variable](missing_environment).
+    pub(crate) fn is_of_environment(&self) -> bool {
+        matches!(self.cause, Cause::Section(SectionError::Environment { .. }))
+    }
+}
+
+pub fn auth_settings(config: &ServerConfig, sasl: Option<SaslSettings>) -> AuthSettings {
+    let common = AuthSettings {
+        required: config.auth.required.clone(),
+        admins: config.sessions.records.admins.clone().into(),
+        names_enabled: config.tls.is_some() || config.auth.sasl.is_some(),
+        sasl,
+        ..AuthSettings::default()
+    };
+    let Some(digest) = &config.auth.digest else {
+        return AuthSettings { digest_enabled: false, ..common };
+    };
+    AuthSettings {
+        digest_enabled: true,
+        digest_algorithm: match digest.algorithm {
+            ostler_config::DigestAlgorithm::Sha1 => DigestAlgorithm::Sha1,
+            ostler_config::DigestAlgorithm::Sha224 => DigestAlgorithm::Sha224,
+            ostler_config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
+            ostler_config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
+            ostler_config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
+        },
+        super_digests: digest.super_digest.as_ref().map(SuperDigest::all).unwrap_or_default(),
+        ..common
+    }
+}
+
+/// Reads the JAAS file.
 pub fn open(config: &SaslConfig) -> Result<SaslSettings, LoginsError> {
     let mechanism =
         mechanism(config).map_err(|cause| LoginsError { file: config.jaas_file.clone(), cause })?;

@@ -4,14 +4,12 @@
 //!  acceptor --TLS port---------------------> ostler-tls-N: handshakes --connection and its identities--> ostler-io-N:
 //!     |                                           ^                                                       records between
 //!     '-plain port--> ostler-io-N --looks like TLS'                                                       socket and frontend
-//!  ostler-keys: polls for new key and trust stores
 //! ```
 //!
 //! A handshake costs a millisecond of CPU time, as much as a hundred reads. Handshakes therefore run on dedicated
 //! low-priority threads: when ten thousand clients reconnect at once, they delay only each other.
 
 mod handshake;
-mod keys;
 mod lookup;
 mod verifier;
 
@@ -19,7 +17,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use handshake::PendingHandshake;
 pub use handshake::{HandshakeThread, Handshakes};
-pub use keys::{KeyWatch, Keys};
 pub use lookup::NameLookup;
 pub use verifier::identities_of;
 

@@ -21,6 +21,7 @@ use ostler_engine::{ConnId, ConnectionEnd, Effect, Frontend, FrontendId, Output}
 use ostler_platform::clock;
 use ostler_platform::host_probe::HostProbe;
 use ostler_platform::log_rate_limit::{self, Line};
+use ostler_platform::tls::PeerCertificate;
 use ostler_tree::EndCause;
 use ostler_types::time::{Millis, MonoTime};
 
@@ -91,6 +92,7 @@ struct Socket {
     is_linearizable: bool,
     /// `None` for a plaintext connection.
     encryption: Option<Box<TlsStream>>,
+    certificate: Option<Arc<PeerCertificate>>,
     /// Set from a readiness edge until the socket has been drained.
     readable: bool,
     /// The peer has closed its side. That edge is not repeated, so the socket is read until EOF.
@@ -377,6 +379,7 @@ impl Worker {
                     self.frontend.reset_connection_stats();
                     let _ = reply.send(());
                 }
+                Ok(WorkerMessage::CloseRevoked) => self.close_revoked(),
                 Ok(WorkerMessage::Pulse(reply)) => {
                     let _ = reply.send(());
                 }
@@ -432,6 +435,7 @@ impl Worker {
             place,
             is_linearizable,
             encryption: None,
+            certificate: None,
             readable: false,
             read_closed: false,
             reads: RecentReads::default(),

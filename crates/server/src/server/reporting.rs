@@ -13,8 +13,8 @@ use ostler_admin::reports::Reporter;
 use ostler_admin::state_reader::StateReader;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
-use ostler_engine::AuthSettings;
 use ostler_runtime::backups::BackupStats;
+use ostler_runtime::client_io::logins::auth_settings;
 use ostler_runtime::client_io::tls::TlsStats;
 use ostler_runtime::messages::DownloadEvent;
 use ostler_storage::SnapshotStore;
@@ -23,7 +23,6 @@ use ostler_types::time::MonoTime;
 use super::core::Consensus;
 use super::disk::DiskWriters;
 use super::ports::Addresses;
-use super::settings::auth_settings;
 use super::shared::Shared;
 use super::workers::Workers;
 
@@ -75,11 +74,7 @@ impl Reporting {
         };
         let metrics = Arc::new(Metrics::new(sources, started));
         let port = |address: Option<SocketAddr>| address.map(|address| address.port());
-        let settings = AuthSettings {
-            sasl: shared.access.logins.clone(),
-            admins: config.sessions.records.admins.clone().into(),
-            ..auth_settings(&config.auth)
-        };
+        let settings = auth_settings(&config, shared.access.logins.clone());
         let server = Arc::new(ServerHandle {
             client_port: port(addresses.clients),
             secure_port: port(addresses.secure),

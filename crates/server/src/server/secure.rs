@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ostler_config::ServerConfig;
-use ostler_runtime::client_io::tls::{HandshakeThread, Handshakes, KeyWatch, Keys, NameLookup};
+use ostler_platform::tls::{Audience, Keys, log_loaded};
+use ostler_runtime::client_io::tls::{HandshakeThread, Handshakes, NameLookup};
 
 use super::StartError;
 use super::shared::Access;
@@ -15,7 +16,6 @@ pub(super) struct TlsParts {
     /// Reverse DNS lookup of clients, if enabled.
     pub(super) lookup: Option<NameLookup>,
     pub(super) keys: Arc<Keys>,
-    pub(super) watch: KeyWatch,
     /// Whether the plaintext port also accepts TLS.
     pub(super) is_unified: bool,
     /// Whether TLS connections are closed before the handshake while the server is not serving.
@@ -35,7 +35,8 @@ impl TlsParts {
         access: &Access,
     ) -> Result<Option<TlsParts>, StartError> {
         let Some(tls) = &config.tls else { return Ok(None) };
-        let (keys, watch) = Keys::load(&tls.settings, access.certificates.clone())?;
+        let keys = access.certificates.load(Audience::Clients, &tls.settings)?;
+        log_loaded(&keys.current().accepting, "client TLS enabled");
         let timeout = config.listen.sessionless_timeout;
         let (handshakes, threads, lookup) =
             Handshakes::new(tls, &keys, timeout, threads, access.audit.as_ref())?;
@@ -44,7 +45,6 @@ impl TlsParts {
             threads,
             lookup,
             keys,
-            watch,
             is_unified: tls.is_unified,
             drops_early: tls.drops_early,
         }))

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use ostler_config::{ServerConfig, Word};
 use ostler_datadir::recovery::RecoveryError;
 use ostler_engine::{
-    AuthSettings, Authenticator, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm,
-    ExpirySettings, FrontendSettings, Mac, PlacementSettings, ProxySupport, RecorderSettings,
-    ReplicaSettings,
+    Authenticator, Authors, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, ExpirySettings,
+    FrontendSettings, Mac, PlacementSettings, ProxySupport, RecorderSettings, ReplicaSettings,
 };
 use ostler_peers::SharedSecrets;
+use ostler_runtime::client_io::logins::auth_settings;
 use ostler_runtime::limits::memory::Sizes;
 use ostler_storage::Identity;
 use ostler_tree::{Member, Settings};
@@ -38,12 +38,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared) -> Front
         held_limit: sizes.held,
         unsent_limit: sizes.unsent,
         sessionless_timeout_ms: Millis::from_duration(config.listen.sessionless_timeout),
-        auth: AuthSettings {
-            admins: config.sessions.records.admins.clone().into(),
-            sasl: shared.access.logins.clone(),
-            names_enabled: config.tls.is_some() || config.auth.sasl.is_some(),
-            ..auth_settings(&config.auth)
-        },
+        auth: auth_settings(config, shared.access.logins.clone()),
         admission: shared.resources.clone(),
         lease: shared.lease.clone(),
         ensemble: shared.ensemble.clone(),
@@ -84,25 +79,6 @@ impl Authenticator for TicketSecrets {
     }
 }
 
-pub(super) fn auth_settings(config: &ostler_config::AuthConfig) -> AuthSettings {
-    let common = AuthSettings { required: config.required.clone(), ..AuthSettings::default() };
-    let Some(digest) = &config.digest else {
-        return AuthSettings { digest_enabled: false, ..common };
-    };
-    AuthSettings {
-        digest_enabled: true,
-        digest_algorithm: match digest.algorithm {
-            ostler_config::DigestAlgorithm::Sha1 => DigestAlgorithm::Sha1,
-            ostler_config::DigestAlgorithm::Sha224 => DigestAlgorithm::Sha224,
-            ostler_config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
-            ostler_config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
-            ostler_config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
-        },
-        super_digest: digest.super_digest.as_ref().map(|digest| digest.as_str().to_owned()),
-        ..common
-    }
-}
-
 pub(super) fn recorder_settings(config: &ServerConfig) -> RecorderSettings {
     let records = &config.sessions.records;
     RecorderSettings {
@@ -113,8 +89,6 @@ pub(super) fn recorder_settings(config: &ServerConfig) -> RecorderSettings {
 }
 
 pub(super) fn authors(config: &ServerConfig, identity: Identity) -> Authors {
-    let admins = config.sessions.records.admins.iter().filter(|entry| entry.id.scheme == "digest");
-    let verified = admins.map(|entry| entry.id.id.clone()).chain(auth_settings(&config.auth).super_digest);
     let random = || u128::from(ostler_platform::random::random_id());
     Authors {
         need_admin: config
@@ -122,7 +96,7 @@ pub(super) fn authors(config: &ServerConfig, identity: Identity) -> Authors {
             .change_history
             .has_public_authors
             .map_or(identity.hides_authors(), |public| !public),
-        verified: verified.collect(),
+        verified: Arc::new(auth_settings(config, None).named_digests().into()),
         key: (random() << 64 | random()).to_le_bytes(),
     }
 }

@@ -7,7 +7,7 @@ use ostler_engine::{
     Audit, EnsembleView, Lease, Migration, ProxySupport, ReadMemory, Recorder, SaslSettings, SharedState,
 };
 use ostler_platform::clock;
-use ostler_platform::tls::CertificateExpiry;
+use ostler_platform::tls::Certificates;
 use ostler_runtime::audit::AuditLog;
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
@@ -26,7 +26,7 @@ pub(super) struct Access {
     pub(super) logins: Option<SaslSettings>,
     pub(super) audit: Option<Arc<AuditLog>>,
     /// Expiry of this server's certificates.
-    pub(super) certificates: Arc<CertificateExpiry>,
+    pub(super) certificates: Arc<Certificates>,
 }
 
 pub(super) struct Shared {

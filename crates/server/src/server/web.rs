@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https, LocalSocket, SessionApi};
 use ostler_config::ServerConfig;
 use ostler_platform::startup::StartupStatus;
-use ostler_platform::tls::CertificateExpiry;
+use ostler_platform::tls::Certificates;
 use ostler_runtime::limits::memory::Sizes;
 
 use super::ports::Ports;
@@ -27,7 +27,7 @@ impl HttpPorts {
     pub(super) fn start(
         config: &ServerConfig,
         ports: &mut Ports,
-        certificates: &Arc<CertificateExpiry>,
+        certificates: &Arc<Certificates>,
         waits_for: &StartupStatus,
     ) -> std::io::Result<HttpPorts> {
         let https = https(config, ports, certificates);
@@ -72,11 +72,7 @@ impl HttpPorts {
 }
 
 /// Loads HTTPS for the admin port, if configured. Closes the port if HTTPS is forced and the key cannot be loaded.
-fn https(
-    config: &ServerConfig,
-    ports: &mut Ports,
-    certificates: &Arc<CertificateExpiry>,
-) -> Option<Arc<Https>> {
+fn https(config: &ServerConfig, ports: &mut Ports, certificates: &Arc<Certificates>) -> Option<Arc<Https>> {
     let tls = config.admin.as_ref()?.tls.as_ref().filter(|_| !ports.admin.is_empty())?;
     let error = match Https::load(tls, config.tls.as_ref(), certificates.clone()) {
         Ok(https) => return Some(Arc::new(https)),

@@ -63,9 +63,9 @@ fn stat(state: &State) -> Stat {
 
 /// Whether `/p` is exhausted, if it is reported.
 fn reported(state: &State) -> Option<bool> {
-    let shortage = state.sequence_shortages().pop()?;
-    assert_eq!(shortage.parents, ["/p"]);
-    Some(shortage.is_exhausted)
+    let (path, left) = state.sequence_shortages().next()?;
+    assert_eq!(path, "/p");
+    Some(left == 0)
 }
 
 #[test]

@@ -153,6 +153,11 @@ impl Transport {
         Ok(body)
     }
 
+    /// Whether the client counts its requests in 64 bits.
+    pub fn has_long_xids(&self) -> bool {
+        self.dialect.has_long_xids
+    }
+
     /// Converts a request's xid to 32 bits. Special xids are unchanged. Others keep their lower 31 bits, which are
     /// unique among requests in flight.
     fn shorten(&mut self, xid: i64, op: &[u8]) -> i32 {

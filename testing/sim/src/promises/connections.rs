@@ -97,6 +97,7 @@ impl Connections {
                 | ConnectionEnd::BadHandshake
                 | ConnectionEnd::NotReading
                 | ConnectionEnd::AuthFailed
+                | ConnectionEnd::Revoked
                 | ConnectionEnd::Throttled,
                 _,
             ) => return violation!(Connections, "a well-behaved client was closed: {end:?}"),

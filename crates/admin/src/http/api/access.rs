@@ -187,7 +187,7 @@ impl Denial {
                  the ostler command.",
             ),
             Denial::WrongScheme => {
-                let schemes = context.authenticator.settings.required.join(" or ");
+                let schemes = context.authenticator.settings().required.join(" or ");
                 caller
                     .refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
             }

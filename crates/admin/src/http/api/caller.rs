@@ -77,7 +77,7 @@ impl Caller {
     }
 
     pub(super) fn check(&self, need: Need, context: &Context) -> Result<(), Denial> {
-        context.policy.check(need, self, &context.authenticator.settings)
+        context.policy.check(need, self, &context.authenticator.settings())
     }
 
     /// Returns an access error: 401 if a login may help, otherwise 403.
@@ -129,8 +129,10 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
         return Err(error.retry_after(seconds));
     }
     let sasl = schemes.sasl.then(|| authenticator.log_in(credentials)).flatten();
-    let digest =
-        schemes.digest.then(|| authenticator.settings.authenticate("digest", credentials, address)).flatten();
+    let digest = schemes
+        .digest
+        .then(|| authenticator.settings().authenticate("digest", credentials, address))
+        .flatten();
     if sasl.is_none() && digest.is_none() {
         let message = "This type of password login is disabled (DigestAuthenticationProvider.enabled, \
              ostler.jaasFile).";
@@ -201,7 +203,6 @@ fn user_of(id: &str) -> &str {
 }
 
 fn digest_match(identities: &[AuthId], context: &Context) -> Result<DigestMatch> {
-    let settings = &context.authenticator.settings;
     let mine: Vec<&str> = identities.iter().filter(|id| id.scheme == "digest").map(|id| &*id.id).collect();
     let name = mine.first().map(|id| user_of(id)).unwrap_or_default();
     let compare = |digest_match: DigestMatch, other: &str| {
@@ -213,9 +214,8 @@ fn digest_match(identities: &[AuthId], context: &Context) -> Result<DigestMatch>
             digest_match
         }
     };
-    let admins = settings.admins.iter().filter(|entry| entry.id.scheme == "digest").map(|entry| &entry.id.id);
-    let named = settings.super_digest.iter().chain(admins);
-    let mut digest_match = named.fold(DigestMatch::New, |digest_match, id| compare(digest_match, id));
+    let named = context.authenticator.settings().named_digests();
+    let mut digest_match = named.iter().fold(DigestMatch::New, |digest_match, id| compare(digest_match, id));
     let mut cursor = Some(0);
     while let Some(from) = cursor
         && digest_match != DigestMatch::Known
@@ -302,7 +302,7 @@ impl Caller {
 
 /// Returns the login schemes that this server supports.
 fn schemes(context: &Context) -> Vec<&'static str> {
-    let AuthSettings { digest_enabled, sasl, .. } = &context.authenticator.settings;
+    let AuthSettings { digest_enabled, sasl, .. } = &*context.authenticator.settings();
     let has_passwords = sasl.as_ref().is_some_and(|sasl| !sasl.mechanism.may_wait());
     [("digest", *digest_enabled), ("sasl", has_passwords)]
         .into_iter()
@@ -328,12 +328,16 @@ pub(super) fn login(call: &Call, _: &Caller, context: &Context) -> Result<ApiRes
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: expected a name without a colon"));
     }
-    let schemes = Schemes { digest: true, sasl: true };
+    let (schemes, settings) = (Schemes { digest: true, sasl: true }, context.authenticator.settings());
     let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, context)?;
     if let Some(old) = token_of(call) {
         logins.end(&old);
     }
     let token = logins.begin(login.clone(), Instant::now());
+    // A reload ends all logins, also one that it has overtaken.
+    if !std::sync::Arc::ptr_eq(&settings, &context.authenticator.settings()) {
+        logins.end(&token);
+    }
     caller.add(login);
     Ok(ApiResponse::json(&caller.describe(context))?.with_cookie(cookie(call, &token, "")))
 }

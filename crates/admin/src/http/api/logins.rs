@@ -51,6 +51,10 @@ impl Logins {
         Some(login.clone())
     }
 
+    pub(super) fn end_all(&self) {
+        self.by_token.lock().clear();
+    }
+
     pub(super) fn end(&self, token: &str) {
         self.by_token.lock().remove(token);
     }

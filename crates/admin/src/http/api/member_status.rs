@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::rounded;
 use crate::http::Context;
-use crate::unavailability::Unavailability;
+use crate::unavailability::{Unavailability, isolation};
 
 /// The [progress](MemberStatus::progress) of a peer from which the leader has no recent message.
 const INACTIVE: &str = "it is unreachable";
@@ -41,6 +41,8 @@ pub(super) struct MemberStatus {
     pub(super) notes: String,
     /// The [`MemberReport`], as lines of `srvr`. Releases before 0.5.0 report none.
     pub(super) member: String,
+    /// Values, so that an entry of a later release does not spoil the whole status.
+    pub(super) limits: Vec<serde_json::Value>,
     /// Ids of the connected peers.
     pub(super) connected: Vec<i64>,
     /// Replication progress of the other servers. Only the leader reports it.
@@ -48,7 +50,7 @@ pub(super) struct MemberStatus {
     /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
-    /// Whether the server waits for the expansion of a single server or is at the wrong address, and does not just lack a quorum.
+    /// Whether the server waits for the expansion of a single server or is [isolated](isolation), and does not just lack a quorum.
     pub(super) is_expanding: bool,
     /// The cause and the remedy, if the server is not serving. Releases before 0.4.0 report none.
     pub(super) reason: Option<String>,
@@ -82,12 +84,12 @@ impl MemberStatus {
             watches: metrics.watches(),
             notes: note::to_lines(&report.notes),
             member: report.member.as_ref().map(MemberReport::to_string).unwrap_or_default(),
+            limits: metrics.limits().iter().map(|limit| serde_json::json!(limit)).collect(),
             connected: connected.into_iter().map(ServerId::get).collect(),
             progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
-            is_expanding: status.expansion.is_some()
-                || context.server.resources.faults().isolation().is_some(),
+            is_expanding: status.expansion.is_some() || isolation(&context.server).is_some(),
             reason: mode.is_none().then(|| Unavailability::of(&context.server).reason),
             backup: metrics.backups().map(|backups| backups.state()),
         }

@@ -23,6 +23,7 @@ pub(crate) mod history;
 mod hot;
 pub(crate) mod journal;
 mod leader;
+mod limits;
 mod load;
 mod local_session;
 mod logins;
@@ -31,6 +32,7 @@ mod member_status;
 mod members;
 mod overview;
 mod peer_query;
+pub mod preflight;
 mod query;
 pub(super) mod relay;
 mod servers;
@@ -96,7 +98,8 @@ static RESOURCES: &[Row] = &[
     // The Helm chart's pods read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, Demand::Fixed, members::get),
     ("members", Method::POST, Need::Znodes, Demand::Fixed, members::set),
-    ("overview", Method::GET, Need::Nothing, Demand::Fixed, |call, _, context| overview::get(call, context)),
+    // The handler leaves out the paths and clients that the caller may not see.
+    ("overview", Method::GET, Need::Nothing, Demand::Fixed, overview::get),
     ("search", Method::GET, Need::Znodes, Demand::Fixed, tree::search::get),
     // The handler leaves out the settings unless the caller may read `conf`.
     ("servers/*", Method::GET, Need::Nothing, Demand::Fixed, servers::get),
@@ -114,6 +117,7 @@ static RESOURCES: &[Row] = &[
     ("tenants", Method::PUT, Need::Super, Demand::Fixed, tenants::changes::set),
     ("tenants", Method::DELETE, Need::Super, Demand::Fixed, tenants::changes::remove),
     ("whoami", Method::GET, Need::Nothing, Demand::Fixed, caller::whoami),
+    ("words/*", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| relay::get(call, context)),
     ("znode", Method::GET, Need::Znodes, Demand::Fixed, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, Demand::Fixed, tree::changes::create),
     ("znode", Method::PUT, Need::Znodes, Demand::Fixed, tree::changes::set),
@@ -229,6 +233,8 @@ pub struct Api {
     sampler: Sampler,
     pub(crate) journal: journal::SharedJournal,
     logins: Logins,
+    /// Locked for a whole check.
+    files: parking_lot::Mutex<Option<preflight::Files>>,
     changes: members::Reconfigurations,
     counts: hot::RequestCounts,
     overview: Cached<overview::Overview>,
@@ -254,6 +260,7 @@ impl Default for Api {
             sampler: Sampler::default(),
             journal: journal::SharedJournal::default(),
             logins: Logins::default(),
+            files: Default::default(),
             changes: members::Reconfigurations::default(),
             counts: hot::RequestCounts::default(),
             overview: Cached::fixed(seconds(1)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ostler_analysis::limits::{self, Described, Limit};
 use ostler_diagnosis::health::note::{self, Kind, Note};
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
 use ostler_diagnosis::survival::{MemberReport, MemberState, Survival};
@@ -9,12 +10,12 @@ use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
 use ostler_types::Zxid;
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 
 use super::history::rounded;
 use super::member_status::MemberStatus;
 use super::peer_query::{Failure, PeerQuery, others, query_each};
-use super::{ApiResponse, Call, Result};
+use super::{ApiResponse, Call, Caller, Result};
 use crate::http::Context;
 use crate::metrics::{MIN_LOST_SESSIONS, RECENT_MINUTES};
 use crate::quorum_contact::MissingVoters;
@@ -31,6 +32,9 @@ pub(super) struct Member {
     role: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<String>,
+    /// The host of its quorum address. A member with only a TLS port has no `address`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host: Option<String>,
     #[serde(flatten)]
     state: State,
 }
@@ -121,6 +125,8 @@ pub(super) struct Overview {
     #[serde(skip)]
     pub(super) survival: Survival,
     pub(super) members: Vec<Member>,
+    #[serde(skip)]
+    limits: Vec<(Limit, Vec<i64>)>,
     links: Vec<Link>,
     rates: EnsembleRates,
     totals: Totals,
@@ -138,6 +144,7 @@ struct ConfiguredMember {
     role: String,
     votes: bool,
     address: Option<String>,
+    host: Option<String>,
 }
 
 fn configured(context: &Context) -> Vec<ConfiguredMember> {
@@ -147,6 +154,7 @@ fn configured(context: &Context) -> Vec<ConfiguredMember> {
         id: id.get(),
         role: member.spec.role.to_string(),
         votes: member.spec.votes(),
+        host: member.spec.addresses.first().map(|address| address.host.clone()),
         address: member.spec.client_endpoint().map(|(host, port)| match host.contains(':') {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
@@ -164,6 +172,7 @@ fn configured(context: &Context) -> Vec<ConfiguredMember> {
         role: "participant".to_owned(),
         votes: true,
         address,
+        host: None,
     }]
 }
 
@@ -228,6 +237,9 @@ impl Overview {
             },
             survival,
             links,
+            limits: limits::merge(answers.iter().flat_map(|status| {
+                status.limits.iter().filter_map(|it| Some((Limit::deserialize(it).ok()?, status.server)))
+            })),
             rates: rates(&answers),
             totals: totals(context, &answers),
             backup: backup(&answers),
@@ -235,7 +247,7 @@ impl Overview {
             members: members
                 .into_iter()
                 .zip(&notes)
-                .map(|(ConfiguredMember { id, role, address, .. }, notes)| {
+                .map(|(ConfiguredMember { id, role, address, host, .. }, notes)| {
                     let state = match statuses.get(&id) {
                         Some(status) => State::from_status(status, notes, newest),
                         None => {
@@ -246,7 +258,7 @@ impl Overview {
                             }
                         }
                     };
-                    Member { id, role, address, state }
+                    Member { id, role, address, host, state }
                 })
                 .collect(),
         }
@@ -394,9 +406,17 @@ fn totals(context: &Context, statuses: &[MemberStatus]) -> Totals {
     }
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+#[derive(Serialize)]
+struct Page<'a> {
+    #[serde(flatten)]
+    overview: &'a Overview,
+    limits: Vec<Described>,
+}
+
+pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    ApiResponse::json(&*context.api.overview.get(|| Overview::gather(context)))
+    let overview = &*context.api.overview.get(|| Overview::gather(context));
+    ApiResponse::json(&Page { overview, limits: super::limits::shown(&overview.limits, caller, context) })
 }
 
 #[cfg(test)]
@@ -438,8 +458,13 @@ mod tests {
 
     #[test]
     fn links_are_known_from_either_end() {
-        let members =
-            [1, 2, 3, 4].map(|id| ConfiguredMember { id, role: String::new(), votes: true, address: None });
+        let members = [1, 2, 3, 4].map(|id| ConfiguredMember {
+            id,
+            role: String::new(),
+            votes: true,
+            address: None,
+            host: None,
+        });
         let status = |server, connected: &[i64]| MemberStatus {
             server,
             connected: connected.to_vec(),

@@ -60,6 +60,8 @@ pub(super) enum PeerQuery {
     Ports,
     /// The server's response to a four-letter word.
     Word(String),
+    /// Whether the server would link with the sender, and its settings.
+    Compare(Box<super::preflight::peers::Question>),
 }
 
 impl PeerQuery {
@@ -78,6 +80,7 @@ impl PeerQuery {
             | PeerQuery::Details
             | PeerQuery::Disconnect(_)
             | PeerQuery::Ports
+            | PeerQuery::Compare(_)
             | PeerQuery::Placement(_) => Demand::Fixed,
             PeerQuery::Word(_) => Demand::Stepwise,
         }
@@ -159,6 +162,7 @@ pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         PeerQuery::Connections => unless_stopping(connections::own(context).ok()),
         PeerQuery::Disconnect(disconnect) => serde_json::to_vec(&disconnect.execute(context)),
         PeerQuery::Placement(request) => serde_json::to_vec(&context.server.execute(request)),
+        PeerQuery::Compare(question) => serde_json::to_vec(&question.answer(context)),
         PeerQuery::Ports => serde_json::to_vec(&relay::Ports::own(context)),
         PeerQuery::Word(word) => serde_json::to_vec(&relay::answer(&word, context)),
     };

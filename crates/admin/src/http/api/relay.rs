@@ -1,4 +1,5 @@
 //! Lets the commands on the local socket send four-letter words to every member, whatever its client ports require.
+//! Administrators get the same for one server from `/api/v1/words`.
 
 use std::io;
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use ostler_types::ServerId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::JSON;
 use super::peer_query::{PeerQuery, query_all, query_within};
+use super::{ApiError, ApiResponse, Call, JSON, preflight};
 use crate::demand::{TEXT_COPIES, refusal};
 use crate::http::response::plain;
 use crate::http::{Context, Request, Response, Routes, reply};
@@ -91,12 +92,20 @@ fn word(request: &Request, context: &Context) -> Response {
     }
 }
 
+pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse, ApiError> {
+    call.query().finish()?;
+    ApiResponse::json(&answer(call.id(), context).map_err(ApiError::bad_request)?)
+}
+
 /// Returns this server's response to a word that has no effect. The whitelist does not apply.
 pub(super) fn answer(word: &str, context: &Context) -> Result<String, String> {
+    if word.as_bytes() == ostler_analysis::next_start::WORD {
+        return Ok(preflight::answer(context));
+    }
     let known = word.as_bytes().try_into().ok().and_then(Word::from_bytes);
     let word = known.filter(|word| word.effect() == Effect::None).ok_or("this word cannot be relayed")?;
     let mut out = Collected { word, bytes: Vec::new(), permit: context.server.permit(), failure: None };
-    let end = Reporter { server: context.server.clone() }.text(word, &mut out);
+    let end = Reporter { server: context.server.clone() }.text(word, true, &mut out);
     // The failure is kept in `out`.
     let _ = io::Write::write(&mut out, end.as_bytes());
     out.failure.map_or_else(|| Ok(String::from_utf8_lossy(&out.bytes).into_owned()), Err)
@@ -114,7 +123,7 @@ impl io::Write for Collected<'_> {
         let room = match self.bytes.len() + bytes.len() {
             ..=MAX_BYTES => self.permit.take(bytes.len() as u64 * TEXT_COPIES).map_err(refusal),
             _ => Err(format!(
-                "the response exceeds the {} MiB that the local socket relays: add {} to 4lw.commands.whitelist, and use \
+                "the response exceeds the {} MiB that are relayed: add {} to 4lw.commands.whitelist, and use \
                  --client-configuration if the client port needs TLS",
                 MAX_BYTES >> 20,
                 self.word

@@ -237,8 +237,11 @@ fn build_state(origin: Origin, replayed: Replayed, into: &Path) -> Result<Import
     let Imported { mut state, orphans, hidden, locked, containers, ttls, unknown_schemes } =
         importer.finish(last)?;
     state.renew_boots(ostler_platform::random::random_id() as u32);
-    for shortage in state.sequence_shortages().iter().filter(|shortage| shortage.is_exhausted) {
-        let parents = shortage.parents.join(", ");
+    let mut exhausted: Vec<_> =
+        state.sequence_shortages().filter_map(|(path, left)| (left == 0).then_some(path)).collect();
+    if !exhausted.is_empty() {
+        exhausted.sort_unstable();
+        let parents = exhausted.join(", ");
         notes.push(format!(
             "the sequence numbers of {parents} are used up: sequential creates there will fail"
         ));

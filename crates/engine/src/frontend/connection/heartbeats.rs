@@ -1,9 +1,11 @@
 //! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
 //! heartbeat.
 
-use ostler_recorder::{ClientKind, Recorder, STALL_MS};
-use ostler_types::SessionId;
+use ostler_recorder::{ClientKind, Recorder, STALL_MS, near};
 use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{Generation, SessionId, Xid};
+use ostler_wire::OpCode;
+use ostler_wire::xid_report::HIGH_XID;
 
 use super::Connection;
 use super::connections::Connections;
@@ -33,11 +35,32 @@ pub(in crate::frontend) struct Activity {
     /// Set if that finding includes the close of the connection.
     pub(in crate::frontend) is_final: bool,
     pub(in crate::frontend) has_recorded_watches: bool,
+    has_high_xid: bool,
     /// The kind of client that the flight recorder knows.
     client: ClientKind,
 }
 
 impl Connection {
+    /// Returns the last xid if it shows a 32-bit counter of the client. Ostler's client and proxy wrap theirs by design, and ClickHouse
+    /// gives the close of its session the largest xid.
+    pub(in crate::frontend) fn own_xid(&self) -> Option<Xid> {
+        let is_translated = self.is_proxied() || self.transport.as_ref().is_some_and(|it| it.has_long_xids());
+        self.stats.last_xid.filter(|_| {
+            !is_translated && !self.retains_outcomes && self.stats.last_op != Some(OpCode::CloseSession)
+        })
+    }
+
+    #[inline]
+    fn record_xid(&mut self, recorder: &Recorder, now: MonoTime) {
+        let is_high = self.stats.last_xid.is_some_and(|xid| xid.0 >= HIGH_XID);
+        if (is_high || self.activity.has_high_xid)
+            && let Some(xid) = self.own_xid()
+        {
+            self.activity.has_high_xid = is_high;
+            recorder.counted_to(self.session, xid, now);
+        }
+    }
+
     /// Passes the kind of client to the flight recorder if it has changed.
     pub(in crate::frontend) fn record_client(&mut self, recorder: &Recorder) {
         let client = self.client_kind();
@@ -58,6 +81,7 @@ impl Activity {
             finding: Finding::None,
             is_final: false,
             has_recorded_watches: false,
+            has_high_xid: false,
             client: ClientKind::Direct,
         }
     }
@@ -167,11 +191,33 @@ impl Heartbeats {
                     && std::mem::take(&mut connection.activity.finding) != Finding::None
                 {
                     recorder.assessed(connection.session, connection.generation, Finding::None, Millis::ZERO);
+                    if !was_paused {
+                        self.record_silence(connection, None, recorder, now);
+                    }
                 }
             }
         }
         self.touch(connection, now);
         is_recorded
+    }
+
+    /// Records the client's part in a silence, if that is near the timeout, or continues after the connection has `closed`.
+    #[cold]
+    pub(in crate::frontend) fn record_silence(
+        &self,
+        connection: &Connection,
+        closed: Option<Generation>,
+        recorder: &Recorder,
+        now: MonoTime,
+    ) {
+        let (since, timeout) = (
+            connection.activity.last_heard.max(connection.activity.last_waited),
+            Millis::from(connection.timeout_ms),
+        );
+        let silence = now.since(since).saturating_sub(self.stalls(now).map(|stall| stall.after(since)).sum());
+        if closed.is_some() || silence.get() >= near(timeout.get()) {
+            recorder.nearly_expired(connection.session, timeout.saturating_sub(silence), closed, now);
+        }
     }
 
     /// Puts the connection into the next report.
@@ -191,11 +237,17 @@ impl Heartbeats {
         }
     }
 
-    /// Records the kinds of the active clients. Keeper clients are recognized by their requests.
-    pub(in crate::frontend) fn record_clients(&self, connections: &mut Connections, recorder: &Recorder) {
+    /// Records the kinds and the high xids of the active clients. Keeper clients are recognized by their requests.
+    pub(in crate::frontend) fn record_clients(
+        &self,
+        connections: &mut Connections,
+        recorder: &Recorder,
+        now: MonoTime,
+    ) {
         for &id in &self.active {
             if let Some(connection) = connections.get_mut(id) {
                 connection.record_client(recorder);
+                connection.record_xid(recorder, now);
             }
         }
     }

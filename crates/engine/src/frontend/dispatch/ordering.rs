@@ -232,6 +232,9 @@ impl Frontend {
                 let is_next = cx.pin.is_some() || !queue.has_writes();
                 self.count_shortage(id, &request, error);
                 self.audit_refused(id, &request, error);
+                if error == ErrorCode::NoAuth {
+                    self.note_denied(id, &request, None, cx.now);
+                }
                 if is_next {
                     return self.answer_refused(cx, &request, error);
                 }

@@ -241,7 +241,9 @@ impl Frontend {
                 self.audit_login(id, "a proxy's login ticket is no longer valid");
                 return Err(ConnectionEnd::AuthFailed);
             }
-            self.connections[id].login = Login::Restored;
+            self.connections[id].login =
+                Login::Restored(grant.as_ref().map(|grant| grant.credential).unwrap_or_default());
+            self.may_have_old_logins = true;
         }
         let connection = &mut self.connections[id];
         if hello.traits.is_keeper {
@@ -338,7 +340,7 @@ impl Frontend {
             return;
         }
         let lifetime = if let Login::InProgress(exchange) = login { exchange.lifetime() } else { None };
-        let grant = self.tickets(*session).map(|tickets| tickets.grant(user, lifetime));
+        let grant = self.tickets(*session).map(|tickets| tickets.grant(user, login.credential(), lifetime));
         if let Some(resumable) = &mut self.connections[id].resumable {
             resumable.grant = grant;
             self.send_ticket(id);
@@ -402,7 +404,7 @@ impl Frontend {
         let spare = self.settings.admission.note_proxy(connection.peer.ip());
         details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
         let degradation = self.settings.ensemble.degradation();
-        details.takes_host_reports = true;
+        (details.takes_host_reports, details.takes_xid_reports) = (true, true);
         details.is_degraded = degradation.is_some();
         if let Some(crate::Degradation::Link(delay)) = degradation {
             details.link_delay_ms = delay.get().try_into().unwrap_or(u32::MAX);

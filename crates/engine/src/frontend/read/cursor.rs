@@ -97,6 +97,8 @@ pub(in crate::frontend) struct ReadCursor {
     step: Step,
     /// Number of descendants that getAllChildrenNumber has found, or of ephemerals that getEphemerals has examined.
     counted: usize,
+    /// Offset of the last read of a multiRead that an ACL has denied.
+    pub(super) denied: Option<usize>,
 }
 
 /// A position in the result of one read.
@@ -205,7 +207,12 @@ impl ReadCursor {
             match self.encode(&read, source, part) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
-                Err(error) => part.writer.fail(&read, error)?,
+                Err(error) => {
+                    if error == ErrorCode::NoAuth {
+                        self.denied = Some(self.offset);
+                    }
+                    part.writer.fail(&read, error)?;
+                }
             }
             (self.offset, self.step) = (next, Step::Start);
         }

@@ -281,6 +281,11 @@ impl Frontend {
             let path = first_path(operation.code(), &active.request.request.body);
             self.note_large_reply(id, operation.nearest(), path, *bytes, now);
         }
+        if let (Ok(Progress::Done { .. }), Some(_)) | (Err(Failure::Read(ErrorCode::NoAuth)), _) =
+            (&progress, active.cursor.denied)
+        {
+            self.note_denied(id, &active.request.request, active.cursor.denied, now);
+        }
         let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];
         let bytes = match progress {

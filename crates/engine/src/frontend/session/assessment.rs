@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use ostler_recorder::{ClientKind, LargePacket, STALL_MS};
+use ostler_recorder::{ClientKind, LAST_XIDS, STALL_MS};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
-use ostler_wire::{OpCode, frame};
 
 use crate::Finding;
 use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
@@ -14,10 +13,6 @@ use crate::frontend::{Effect, Frontend};
 use crate::stalls::Stall;
 use crate::{ConnId, ConnToken};
 
-/// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
-pub(in crate::frontend) const JAVA_REPLY_BYTES: usize = 0xf_ffff + frame::LENGTH_BYTES;
-/// A client whose last xid is above this has nearly exhausted the 32-bit counter.
-const LAST_XIDS: i32 = i32::MAX - (1 << 20);
 /// Input that is read within this time after a stall may have arrived during it.
 const BACKLOG_MS: Millis = Millis(1_000);
 /// Maximum number of interrupted handshakes kept.
@@ -117,13 +112,11 @@ impl Frontend {
         }
     }
 
-    /// Records it if the client has nearly run out of xids. A request to close the session does not count: ClickHouse always
-    /// gives it the largest xid. Translated xids say nothing about the client's counter.
+    /// Records it if the client has nearly run out of xids.
     pub(in crate::frontend) fn assess_xids(&self, id: ConnId) {
-        let Connection { stats, transport: None, session, .. } = &self.connections[id] else { return };
-        if stats.last_op != Some(OpCode::CloseSession) && stats.last_xid.is_some_and(|xid| xid.0 > LAST_XIDS)
-        {
-            self.settings.recorder.xids_exhausted(*session);
+        let connection = &self.connections[id];
+        if connection.own_xid().is_some_and(|xid| xid.0 > LAST_XIDS) {
+            self.settings.recorder.xids_exhausted(connection.session);
         }
     }
 
@@ -144,6 +137,9 @@ impl Frontend {
         }
         self.assess_xids(id);
         let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
+        if finding == Finding::Silent {
+            self.heartbeats.record_silence(connection, Some(connection.generation), recorder, now);
+        }
         if finding != Finding::None && !connection.activity.is_final {
             recorder.assessed(connection.session, connection.generation, finding, stalled);
         }
@@ -251,7 +247,7 @@ impl Frontend {
         use ConnectionEnd::*;
         match end {
             PeerClosed | SocketError => Finding::Gone,
-            BadFrame | ClientAhead | AuthFailed | NotReading | ReadTooLarge => Finding::ClientError,
+            BadFrame | ClientAhead | AuthFailed | Revoked | NotReading | ReadTooLarge => Finding::ClientError,
             TimedOut => Finding::Silent,
             Throttled => Finding::Overloaded,
             LeaseOver if self.settings.lease.is_drained() => Finding::Rebalanced,
@@ -267,25 +263,5 @@ impl Frontend {
 
     fn stalled_since(&self, since: MonoTime, now: MonoTime) -> Millis {
         self.heartbeats.stalls(now).map(|stall| stall.after(since)).sum()
-    }
-
-    /// Records a reply if it is too long for some clients. `bytes` includes the length prefix.
-    #[cold]
-    pub(in crate::frontend) fn note_large_reply(
-        &self,
-        id: ConnId,
-        op: OpCode,
-        path: &[u8],
-        bytes: usize,
-        now: MonoTime,
-    ) {
-        let connection = &self.connections[id];
-        if bytes > JAVA_REPLY_BYTES
-            && connection.has_replicated_session()
-            && !connection.keeper.is_recognised()
-        {
-            let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
-            self.settings.recorder.large_reply(connection.session, connection.generation, reply, now);
-        }
     }
 }

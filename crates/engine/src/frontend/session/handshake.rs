@@ -11,6 +11,7 @@ use ostler_wire::connect::{OSTLER_SECRET_PREFIX, is_ostler_client};
 use ostler_wire::fence::Fence;
 use ostler_wire::host_report::{self, HostReport};
 use ostler_wire::proxy::{Hello, STATUS_REQUEST};
+use ostler_wire::xid_report::{self, XidReport};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, inquiry, keeper};
 use subtle::ConstantTimeEq as _;
 
@@ -61,6 +62,14 @@ impl Frontend {
         if rest.starts_with(host_report::PREFIX) {
             self.settings.recorder.proxy_probed(self.connections[id].peer.ip(), HostReport::decode(rest)?);
             return Some(host_report::BYTES);
+        }
+        if rest.starts_with(xid_report::PREFIX) {
+            self.settings.recorder.proxy_counted(
+                self.connections[id].peer.ip(),
+                XidReport::decode(rest)?,
+                now,
+            );
+            return Some(xid_report::BYTES);
         }
         if rest.starts_with(inquiry::PREFIX) {
             return self.take_inquiry(id, rest, state, now);

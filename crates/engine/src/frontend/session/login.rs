@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use ostler_sasl::{Failure, ServerSession, Step};
+use ostler_sasl::{Credential, Failure, ServerSession, Step};
 use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, Request};
@@ -28,7 +28,18 @@ pub(in crate::frontend) enum Login {
     /// The step for the request with this xid is running outside the frontend.
     Offloaded(Xid),
     /// A proxy has restored the user of an earlier connection with a ticket.
-    Restored,
+    Restored(Credential),
+}
+
+impl Login {
+    /// Meaningful only if the connection has a SASL user.
+    pub(in crate::frontend) fn credential(&self) -> Credential {
+        match self {
+            Login::InProgress(exchange) => exchange.credential(),
+            Login::Restored(credential) => *credential,
+            Login::NotStarted | Login::Offloaded(_) => Credential::default(),
+        }
+    }
 }
 
 /// A SASL step that may block.
@@ -144,7 +155,7 @@ impl Frontend {
         let mut login = match std::mem::replace(&mut connection.login, Login::NotStarted) {
             Login::NotStarted => Box::new(ServerSession::new(&sasl.mechanism, draw())),
             Login::InProgress(login) => login,
-            kept @ (Login::Offloaded(_) | Login::Restored) => {
+            kept @ (Login::Offloaded(_) | Login::Restored(_)) => {
                 connection.login = kept;
                 return self.fail_login(id, xid, Failure::TooEarly, now);
             }
@@ -174,7 +185,18 @@ impl Frontend {
     fn continue_login(&mut self, id: ConnId, xid: Xid, step: Step, now: MonoTime) {
         match step {
             Step::Continue(token) => self.answer_login_token(id, xid, None, Some(&token), now),
+            // The exchange has the users from its start.
+            Step::Done { user, .. }
+                if !self
+                    .settings
+                    .auth
+                    .credentials(&user)
+                    .contains(&self.connections[id].login.credential()) =>
+            {
+                self.fail_login(id, xid, Failure::WrongPassword { user }, now);
+            }
             Step::Done { token, user } => {
+                self.may_have_old_logins = true;
                 if self.login_identities(&user).is_some_and(|ids| self.add_identities(id, ids)) {
                     self.report_login(id, Some(&user));
                     self.answer_login_token(id, xid, None, token.as_deref(), now);
@@ -280,10 +302,10 @@ mod tests {
     const FAILED: Option<ErrorCode> = Some(ErrorCode::AuthFailed);
     const REQUIRED: Option<ErrorCode> = Some(ErrorCode::SessionClosedRequireSaslAuth);
 
-    fn mechanism() -> Mechanism {
-        let text = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required
-            user_bob="secret" user_root="secret"; };"#;
-        let file = JaasFile::parse(text, &|_| None).unwrap();
+    fn mechanism(users: &str) -> Mechanism {
+        let text =
+            format!("Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {users}; }};");
+        let file = JaasFile::parse(&text, &|_| None).unwrap();
         Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap()
     }
 
@@ -292,7 +314,7 @@ mod tests {
         let (mut frontend, _, id) = with_session();
         let auth = &mut frontend.settings.auth;
         auth.sasl = Some(SaslSettings {
-            mechanism: mechanism(),
+            mechanism: mechanism(r#"user_bob="secret" user_root="secret""#),
             super_users: vec!["root".into()],
             allows_failed_clients: keeps_failed,
         });
@@ -401,7 +423,7 @@ mod tests {
     fn with_offloaded_step() -> (Frontend, ConnId, LoginStep) {
         let (mut frontend, id) = requiring(&[], false);
         frontend.connections[id].login = Login::Offloaded(Xid(5));
-        let login = Box::new(ServerSession::new(&mechanism(), [1; 16]));
+        let login = Box::new(ServerSession::new(&mechanism(r#"user_bob="secret""#), [1; 16]));
         let step = LoginStep { connection: frontend.connections[id].token, login, token: Vec::new() };
         (frontend, id, step)
     }
@@ -427,5 +449,32 @@ mod tests {
         end(&mut frontend, id, START);
         frontend.answer_login(step.take(), START);
         assert!(!frontend.has_effects());
+    }
+
+    fn reload(frontend: &mut Frontend, users: &str) {
+        let mut auth = frontend.settings.auth.clone();
+        auth.sasl.as_mut().unwrap().mechanism = mechanism(users);
+        frontend.set_auth(auth);
+    }
+
+    #[test]
+    fn two_passwords_can_overlap() {
+        for (password, error, old_logins) in [("new", None, 0), ("old", None, 1), ("secret", FAILED, 0)] {
+            let (mut frontend, id) = requiring(&[], false);
+            reload(&mut frontend, r#"user_bob="new" old_user_bob="old""#);
+            assert_eq!(frontend.old_logins(9), []);
+            assert_eq!(log_in(&mut frontend, id, "bob", password), error);
+            assert_eq!(frontend.old_logins(9).len(), old_logins, "{password}");
+        }
+    }
+
+    #[test]
+    fn a_connection_outlasts_its_password_but_not_its_user() {
+        let (mut frontend, id) = requiring(&["sasl"], false);
+        log_in(&mut frontend, id, "bob", "secret");
+        reload(&mut frontend, r#"user_bob="new""#);
+        assert_eq!((frontend.end_of(id), frontend.old_logins(9).len()), (None, 1));
+        reload(&mut frontend, r#"user_ann="new" old_user_bob="secret""#);
+        assert_eq!(frontend.end_of(id), Some(ConnectionEnd::Revoked));
     }
 }

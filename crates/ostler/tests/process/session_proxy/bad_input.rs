@@ -20,7 +20,7 @@ fn ask(address: SocketAddr, request: &[u8]) -> String {
     String::from_utf8_lossy(&response).into_owned()
 }
 
-pub(super) async fn open_session(connection: &mut RawConnection) {
+pub async fn open_session(connection: &mut RawConnection) {
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,

@@ -161,6 +161,7 @@ impl Relay {
         } else {
             requests.in_order.push_back(Pending::new(header, body, frame.len(), max_frame));
             requests.frames.push(frame);
+            requests.counter.count(header);
         }
     }
 

@@ -11,23 +11,23 @@ use std::time::Duration;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use ostler_config::ClientTls;
+use ostler_engine::Recorder;
 use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
-use ostler_platform::tls::FIRST_BYTE;
+use ostler_platform::tls::{FIRST_BYTE, Keys};
 use ostler_tls::rustls::{self, InvalidMessage};
 use ostler_types::AuthId;
 use ostler_types::time::{Millis, MonoTime};
 use socket2::SockRef;
 
 use super::TlsStats;
-use super::keys::Keys;
 use super::lookup::{NameLookup, PendingLookup};
 use super::verifier::{ClientVerifier, HandshakeFailure};
 use crate::audit::AuditLog;
 use crate::client_io::worker::ConnectionDispatcher;
 use crate::limits::admission::ConnectionPermit;
 use crate::messages::AcceptedConnection;
-use crate::tls_stream::{ReadOutcome, TlsSession, TlsStream, TlsStreamError};
+use crate::tls_stream::{ReadOutcome, TlsStream, TlsStreamError};
 
 const WAKE: Token = Token(usize::MAX);
 const EVENTS: usize = 256;
@@ -54,6 +54,7 @@ pub struct Handshakes {
     threads: Vec<(Sender<(PendingHandshake, InProgress)>, Waker)>,
     next: AtomicUsize,
     limit: Option<u64>,
+    verifier: Arc<ClientVerifier>,
     stats: Arc<TlsStats>,
     stop: Arc<AtomicBool>,
 }
@@ -68,8 +69,7 @@ impl Handshakes {
         audit: Option<&Arc<AuditLog>>,
     ) -> std::io::Result<(Arc<Handshakes>, Vec<HandshakeThread>, Option<NameLookup>)> {
         let (stats, stop) = (Arc::new(TlsStats::default()), Arc::new(AtomicBool::new(false)));
-        let verifier =
-            Arc::new(ClientVerifier::new(config, keys.trust_store(), stats.clone(), audit.cloned()));
+        let verifier = Arc::new(ClientVerifier::new(config, keys.clone(), stats.clone(), audit.cloned()));
         let lookup = config.looks_names_up.then(|| NameLookup::new(verifier.clone()));
         let (lookups, lookup) = lookup.unzip();
         let (mut senders, mut all) = (Vec::new(), Vec::new());
@@ -92,7 +92,8 @@ impl Handshakes {
             });
         }
         let limit = config.max_handshakes.map(|limit| u64::from(limit.get()));
-        let handshakes = Handshakes { threads: senders, next: AtomicUsize::new(0), limit, stats, stop };
+        let handshakes =
+            Handshakes { threads: senders, next: AtomicUsize::new(0), limit, verifier, stats, stop };
         Ok((Arc::new(handshakes), all, lookup))
     }
 
@@ -113,6 +114,11 @@ impl Handshakes {
         // Both calls fail only if the thread has exited at shutdown.
         let _ = thread.send((handshake, progress));
         let _ = waker.wake();
+    }
+
+    /// Has later failures recorded, to explain the sessions that cannot resume.
+    pub fn record_failures_in(&self, recorder: &Arc<Recorder>) {
+        self.verifier.recorder.get_or_init(|| recorder.clone());
     }
 
     pub fn stats(&self) -> Arc<TlsStats> {
@@ -341,7 +347,7 @@ impl HandshakeThread {
         drop(progress);
         // Fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
-        let secured = encryption.map(|encryption| Box::new(TlsSession { encryption, early }));
+        let secured = encryption.map(|encryption| self.verifier.session(encryption, early, peer));
         dispatcher.give(AcceptedConnection {
             stream: stream.into(),
             peer,
@@ -401,7 +407,8 @@ impl Handshake {
                 InvalidMessage::InvalidContentType,
             )));
         }
-        let mut encryption = TlsStream::new(keys.current()).map_err(HandshakeFailure::Tls)?;
+        let mut encryption =
+            TlsStream::new(keys.current().accepting.config.clone()).map_err(HandshakeFailure::Tls)?;
         let mut early = Vec::new();
         let opened = encryption.open(bytes, &mut early);
         self.encryption = Some(encryption);

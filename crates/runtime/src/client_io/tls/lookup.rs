@@ -16,7 +16,7 @@ use super::verifier::{ClientVerifier, HandshakeFailure};
 use crate::client_io::worker::ConnectionDispatcher;
 use crate::limits::admission::ConnectionPermit;
 use crate::messages::AcceptedConnection;
-use crate::tls_stream::{TlsSession, TlsStream};
+use crate::tls_stream::TlsStream;
 
 /// A completed handshake that still needs host name verification.
 pub(super) struct PendingLookup {
@@ -65,7 +65,7 @@ impl NameLookup {
             drop(progress);
             match outcome {
                 Ok(identities) => {
-                    let secured = Some(Box::new(TlsSession { encryption, early }));
+                    let secured = Some(self.verifier.session(encryption, early, peer));
                     dispatcher.give(AcceptedConnection {
                         stream,
                         peer,

@@ -1,26 +1,28 @@
 //! Derives a client's identities from its certificate, and logs failed handshakes.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use ostler_config::ClientTls;
-use ostler_engine::{Audit as _, AuditEntry};
+use ostler_engine::{Audit as _, AuditEntry, Recorder};
+use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
+use ostler_platform::tls::Keys;
 use ostler_tls::{Side, explain, explain_closed, is_for_client, rustls, x509_id};
 use ostler_types::AuthId;
 use ostler_types::time::Millis;
 
 use super::TlsStats;
 use crate::audit::AuditLog;
-use crate::tls_stream::TlsStream;
+use crate::tls_stream::{TlsSession, TlsStream};
 
 /// Verifies client certificates. Shared by the handshake and lookup threads.
 pub(super) struct ClientVerifier {
     checks_names: bool,
     super_user: Option<String>,
-    /// Path of the trust store, for error messages.
-    trust_store: String,
+    keys: Arc<Keys>,
+    pub(super) recorder: OnceLock<Arc<Recorder>>,
     stats: Arc<TlsStats>,
     audit: Option<Arc<AuditLog>>,
 }
@@ -43,14 +45,15 @@ pub(super) enum HandshakeFailure {
 impl ClientVerifier {
     pub(super) fn new(
         config: &ClientTls,
-        trust_store: &str,
+        keys: Arc<Keys>,
         stats: Arc<TlsStats>,
         audit: Option<Arc<AuditLog>>,
     ) -> ClientVerifier {
         ClientVerifier {
             checks_names: config.checks_client_names,
             super_user: config.super_user.clone(),
-            trust_store: trust_store.to_owned(),
+            keys,
+            recorder: OnceLock::new(),
             stats,
             audit,
         }
@@ -73,10 +76,24 @@ impl ClientVerifier {
         Ok(identities_of(name, self.super_user.as_deref()))
     }
 
+    /// Completes a connection whose client is accepted.
+    pub(super) fn session(&self, encryption: TlsStream, early: Vec<u8>, peer: SocketAddr) -> Box<TlsSession> {
+        let certificate = self.keys.register(encryption.tls_state().peer_certificates(), peer);
+        Box::new(TlsSession { encryption, early, certificate })
+    }
+
     /// Counts a failed handshake and logs it. Certificate errors also go to the audit log.
     pub(super) fn refuse(&self, refusal: &HandshakeFailure, peer: SocketAddr) {
         let Some(line) = refusal.line() else { return };
-        let cause = refusal.cause(&self.trust_store);
+        let cause = refusal.cause(&self.keys.current().stores.trust_store());
+        // A health check or a port scan has no certificate, and sends no alert.
+        if let HandshakeFailure::NameMismatch(_)
+        | HandshakeFailure::Tls(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_)) =
+            refusal
+            && let Some(recorder) = self.recorder.get()
+        {
+            recorder.handshake_failed(peer.ip(), &cause, clock::now());
+        }
         self.stats.failed.fetch_add(1, Ordering::Relaxed);
         if refusal.is_certificate_error() {
             self.stats.refused.fetch_add(1, Ordering::Relaxed);

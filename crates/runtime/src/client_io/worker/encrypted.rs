@@ -16,13 +16,13 @@ const MAX_IDLE_PLAINTEXT: usize = 128 << 10;
 impl Worker {
     /// Takes over a connection after its handshake.
     pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: TlsSession, now: MonoTime) {
-        let TlsSession { encryption, early } = secured;
+        let TlsSession { encryption, early, certificate } = secured;
         if self.ciphertext.is_empty() {
             self.ciphertext = vec![0; CIPHERTEXT_BYTES].into();
         }
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         let (has_unsent, has_ended) = (encryption.has_unsent(), encryption.has_peer_closed());
-        socket.encryption = Some(Box::new(encryption));
+        (socket.encryption, socket.certificate) = (Some(Box::new(encryption)), certificate);
         if !early.is_empty() {
             socket.reads.note(now, self.iteration);
             self.frontend.receive(id, &early, now);
@@ -32,6 +32,18 @@ impl Worker {
         }
         if has_unsent {
             self.flush(id, now);
+        }
+    }
+
+    pub(super) fn close_revoked(&mut self) {
+        for (slot, socket) in (0..).zip(&self.sockets) {
+            if socket
+                .as_ref()
+                .and_then(|socket| socket.certificate.as_ref())
+                .is_some_and(|it| it.is_revoked())
+            {
+                self.frontend.revoke(ConnId(slot), "the certificate has been revoked");
+            }
         }
     }
 

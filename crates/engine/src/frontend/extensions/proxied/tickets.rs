@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ostler_sasl::Mechanism;
+use ostler_sasl::{Credential, Mechanism};
 use ostler_types::SessionId;
 use ostler_wire::proxy::MAX_TICKET_BYTES;
 use subtle::ConstantTimeEq as _;
@@ -30,6 +30,7 @@ pub trait Authenticator: Send + Sync {
 #[derive(Debug)]
 pub(super) struct Grant {
     pub(super) user: Box<str>,
+    pub(super) credential: Credential,
     /// Unix time in milliseconds.
     until_ms: i64,
 }
@@ -42,33 +43,38 @@ pub(super) struct Tickets<'a> {
 }
 
 impl Tickets<'_> {
-    pub(super) fn grant(&self, user: &str, lifetime: Option<Duration>) -> Grant {
-        let lifetime_ms = lifetime.and_then(|lifetime| i64::try_from(lifetime.as_millis()).ok());
-        Grant {
-            user: user.into(),
-            until_ms: lifetime_ms.map_or(i64::MAX, |ms| self.authenticator.wall_ms().saturating_add(ms)),
-        }
+    pub(super) fn grant(&self, user: &str, credential: Credential, lifetime: Option<Duration>) -> Grant {
+        Grant { user: user.into(), credential, until_ms: self.end_of(lifetime) }
     }
 
-    pub(super) fn issue(&self, Grant { user, until_ms }: &Grant, is_bound: bool) -> Option<Vec<u8>> {
+    fn end_of(&self, lifetime: Option<Duration>) -> i64 {
+        let lifetime_ms = lifetime.and_then(|lifetime| i64::try_from(lifetime.as_millis()).ok());
+        lifetime_ms.map_or(i64::MAX, |ms| self.authenticator.wall_ms().saturating_add(ms))
+    }
+
+    pub(super) fn issue(
+        &self,
+        Grant { user, credential, until_ms }: &Grant,
+        is_bound: bool,
+    ) -> Option<Vec<u8>> {
         let binding = [&[BOUND][..], &until_ms.to_be_bytes()].concat();
         let body = [if is_bound { &binding[..] } else { &[] }, user.as_bytes()].concat();
-        let ticket = [&self.macs(&body, self.mechanism.credential(user)?).first()?[..], &body].concat();
+        let ticket = [&self.macs(&body, credential.as_bytes()).first()?[..], &body].concat();
         (ticket.len() <= MAX_TICKET_BYTES).then_some(ticket)
     }
 
     pub(super) fn verify(&self, ticket: &[u8]) -> Option<Grant> {
         let (presented, body): (&Mac, _) = ticket.split_first_chunk()?;
-        let grant = if let [BOUND, rest @ ..] = body {
-            let (until_ms, user) = rest.split_first_chunk()?;
-            Grant { user: str::from_utf8(user).ok()?.into(), until_ms: i64::from_be_bytes(*until_ms) }
+        let (user, until_ms) = if let [BOUND, rest @ ..] = body {
+            rest.split_first_chunk().map(|(until_ms, user)| (user, i64::from_be_bytes(*until_ms)))?
         } else {
-            let user = str::from_utf8(body).ok()?;
-            self.grant(user, self.mechanism.logins_expire().then_some(ASSUMED_LIFETIME))
+            (body, self.end_of(self.mechanism.logins_expire().then_some(ASSUMED_LIFETIME)))
         };
-        let macs = self.macs(body, self.mechanism.credential(&grant.user)?);
-        let is_authentic = macs.iter().any(|mac| mac.ct_eq(presented).into());
-        (is_authentic && self.authenticator.wall_ms() < grant.until_ms).then_some(grant)
+        let user = str::from_utf8(user).ok()?;
+        let is_authentic =
+            |it: &Credential| self.macs(body, it.as_bytes()).iter().any(|mac| mac.ct_eq(presented).into());
+        let credential = self.mechanism.credentials(user).into_iter().find(is_authentic)?;
+        (self.authenticator.wall_ms() < until_ms).then(|| Grant { user: user.into(), credential, until_ms })
     }
 
     fn macs(&self, body: &[u8], credential: &[u8]) -> Vec<Mac> {
@@ -119,7 +125,16 @@ mod tests {
         }
 
         fn issue(self, is_bound: bool) -> Option<Vec<u8>> {
-            self.with(|tickets| tickets.issue(&tickets.grant("bob", Some(Duration::from_secs(1))), is_bound))
+            self.with(|tickets| {
+                tickets.issue(
+                    &tickets.grant(
+                        "bob",
+                        tickets.mechanism.credentials("bob")[0],
+                        Some(Duration::from_secs(1)),
+                    ),
+                    is_bound,
+                )
+            })
         }
 
         fn accepts(self, ticket: &[u8]) -> bool {
@@ -137,6 +152,11 @@ mod tests {
             ("another session", Server(secrets, now, users, 8), [false, false]),
             ("a removed user", Server(secrets, now, "", session), [false, false]),
             ("a new password", Server(secrets, now, r#"user_bob="new""#, session), [false, true]),
+            (
+                "an overlap",
+                Server(secrets, now, r#"user_bob="new" old_user_bob="his""#, session),
+                [true, true],
+            ),
             ("expiry", Server(secrets, now + 1_000, users, session), [false, true]),
         ] {
             assert_eq!(tickets.each_ref().map(|ticket| server.accepts(ticket)), expected, "{case}");
@@ -150,7 +170,8 @@ mod tests {
         for (len, expected) in [(longest, Some(MAX_TICKET_BYTES)), (longest + 1, None)] {
             let user = "u".repeat(len);
             let server = Server(ISSUER.0, 0, format!(r#"user_{user}="his""#).leak(), 7);
-            let ticket = server.with(|tickets| tickets.issue(&tickets.grant(&user, None), true));
+            let ticket = server
+                .with(|tickets| tickets.issue(&tickets.grant(&user, Credential::default(), None), true));
             assert_eq!(ticket.map(|ticket| ticket.len()), expected);
         }
     }

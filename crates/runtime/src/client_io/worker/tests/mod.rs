@@ -85,7 +85,8 @@ fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
     let tls = ClientConnection::new(settings.client().unwrap().config, "localhost".try_into().unwrap());
     client.tls = Some(tls.unwrap());
     let encryption = TlsStream::new(settings.server().unwrap().config).unwrap();
-    let (mut secured, mut scratch) = (TlsSession { encryption, early: Vec::new() }, vec![0; READ_BYTES]);
+    let (mut secured, mut scratch) =
+        (TlsSession { encryption, early: Vec::new(), certificate: None }, vec![0; READ_BYTES]);
     client.send(b"");
     while client.tls.as_ref().unwrap().is_handshaking() {
         assert!(secured.encryption.read(&mut arrival.stream, &mut scratch, &mut secured.early).is_ok());

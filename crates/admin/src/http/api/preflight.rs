@@ -1,0 +1,135 @@
+//! Follows the files of a running server: reloads keys and passwords, and finds out whether the server could start again and
+//! rejoin (docs/reference/health.md, "The next start").
+
+mod agreement;
+mod credentials;
+mod files;
+mod handshake;
+mod host;
+pub(super) mod peers;
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use ostler_analysis::next_start::Report;
+use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_platform::tls::{Audience, RELOAD_INTERVAL};
+use ostler_runtime::bootstrap::start_files::StartFiles;
+use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
+
+pub(super) use self::files::Files;
+use self::handshake::Party;
+use self::peers::Round;
+use crate::http::Context;
+
+/// Any client can request a check, so there is at least this pause between two.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Members differ for up to this long after a file has changed on all of them at once.
+const RELOAD_TIME: Duration = Duration::from_secs(5);
+const MAX_CAUSE_BYTES: usize = 1 << 10;
+
+/// Checks periodically, and for the word `next`, until the sender of `requests` is dropped.
+pub fn run(context: &Context, requests: &Receiver<FourLetterRequest>) {
+    context.server.metrics.certificates().mark_started();
+    loop {
+        match requests.recv_timeout(RELOAD_INTERVAL) {
+            Ok(first) => {
+                let waiting: Vec<_> = std::iter::once(first).chain(requests.try_iter()).collect();
+                let text = answer(context);
+                for FourLetterRequest { frontend, connection, .. } in waiting {
+                    context.server.workers[usize::from(frontend.0)]
+                        .send(WorkerMessage::Answer(connection, text.clone().into()));
+                }
+                std::thread::sleep(PAUSE);
+            }
+            Err(RecvTimeoutError::Timeout) => drop(check(context, false)),
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+/// Returns the response to `next`.
+pub(super) fn answer(context: &Context) -> String {
+    format!("{}\n", serde_json::json!(check(context, true)))
+}
+
+fn check(context: &Context, probes_links: bool) -> Report {
+    let mut files = context.api.files.lock();
+    let files = files.get_or_insert_with(|| Files::new(&context.server.config));
+    files.refresh(context);
+    let kept = |what: &str, cause: &str| note(Kind::ReloadFailed, &format!("it keeps its old {what}"), cause);
+    let stores = reload_stores(context, files);
+    let (mut notes, round) = next_start(context, files, probes_links);
+    let report = Report {
+        problems: notes.iter().map(Note::to_string).collect(),
+        unreachable: round.unreachable.clone(),
+    };
+    notes.extend(stores.iter().map(|cause| kept("key and trust stores", cause)));
+    notes.extend(files.kept_passwords.iter().map(|(what, cause)| kept(what, cause)));
+    let differences = agreement::differences(&round.settings(context));
+    if differences.is_empty() {
+        files.members_differ_since = None;
+    } else if files.members_differ_since.get_or_insert_with(Instant::now).elapsed() >= RELOAD_TIME {
+        notes.extend(differences);
+    }
+    let before = context.server.metrics.set_configuration_notes(notes.clone());
+    // A failed reload is logged where it happens.
+    for note in notes.iter().filter(|note| note.kind != Kind::ReloadFailed && !before.contains(note)) {
+        tracing::warn!("{note}");
+    }
+    if notes.is_empty() && !before.is_empty() {
+        tracing::info!("the problems with the configuration have ended");
+    }
+    report
+}
+
+/// Returns the causes for which changed stores are not in use.
+fn reload_stores(context: &Context, files: &Files) -> Vec<String> {
+    let (server, certificates) = (&context.server, context.server.metrics.certificates());
+    files.name_revocation_lists(certificates);
+    let causes = certificates.reload(|audience, new, old| match audience {
+        Audience::Servers => peers::refusal(context, new, old),
+        Audience::Clients | Audience::Https => audience.regression(new, old, &peers::own_hosts(server)),
+    });
+    if certificates
+        .get(Audience::Clients)
+        .is_some_and(|keys| keys.presented().iter().any(|it| it.is_revoked()))
+    {
+        server.workers.iter().for_each(|worker| worker.send(WorkerMessage::CloseRevoked));
+    }
+    causes
+}
+
+/// Returns the problems of the next start, and the answers of the other members.
+fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note>, Round) {
+    let server = &context.server;
+    let prepared = files.start_files().and_then(|loaded| {
+        host::check(server, &files.config)?;
+        loaded.map(|loaded| Ok((Party::next(&files.config, loaded)?, loaded))).transpose()
+    });
+    let Ok(Some((party, StartFiles { clients, servers, .. }))) = prepared else {
+        let problem = prepared.err().map(|cause| note(Kind::NextStart, "it could not start again", &cause));
+        return (Vec::from_iter(problem), Round::ask(context, &Party::running(server), probes_links));
+    };
+    let round = Round::ask(context, &party, probes_links);
+    let regression = |audience: Audience, next: &Option<std::sync::Arc<ostler_platform::tls::KeySet>>| {
+        let current = server.metrics.certificates().get(audience)?.current();
+        audience.regression(&next.as_ref()?.stores, &current.stores, &peers::own_hosts(server))
+    };
+    let refusal =
+        round.conflict().or_else(|| regression(Audience::Servers, servers).filter(|_| !round.is_complete));
+    let problem = match refusal {
+        Some(cause) => Some(note(Kind::NextStart, "it could not rejoin after a restart", &cause)),
+        None => regression(Audience::Clients, clients)
+            .map(|cause| note(Kind::NextStart, "it might not serve after a restart", &cause)),
+    };
+    (Vec::from_iter(problem), round)
+}
+
+/// `cause` is an error message, which may have several lines, and a remedy after a semicolon.
+fn note(kind: Kind, effect: &str, cause: &str) -> Note {
+    let words = Vec::from_iter(cause[..cause.floor_char_boundary(MAX_CAUSE_BYTES)].split_whitespace());
+    let cause = words.join(" ").replace("; remedy: ", "; ");
+    let (cause, remedy) = cause.split_once("; ").unwrap_or((&cause, "repair the file or the setting"));
+    Note::new(kind, format!("{effect}: {cause}"), remedy.trim_end_matches(['.', '?']))
+}

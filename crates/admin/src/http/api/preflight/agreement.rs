@@ -1,0 +1,145 @@
+//! Compares the settings in which the members must agree (docs/reference/health.md, "Settings that must agree").
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ostler_diagnosis::health::listed;
+use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_engine::AuthSettings;
+use serde::{Deserialize, Serialize};
+
+use super::handshake::Party;
+use crate::http::Context;
+
+/// A guarantee depends on the first three. The others decide whether a client that changes servers, or outlasts a leader, is treated alike.
+const COMPARED: [&str; 20] = [
+    "ostler.tickMs",
+    "ostler.electionTicks",
+    "minSessionTimeout",
+    "maxSessionTimeout",
+    "jute.maxbuffer",
+    "skipACL",
+    "enforceQuota",
+    "extendedTypesEnabled",
+    "reconfigEnabled",
+    "sessionRequireClientSASLAuth",
+    "enforce.auth.schemes",
+    "allowSaslFailedClients",
+    "security.auth_to_local",
+    "kerberos.removeHostFromPrincipal",
+    "kerberos.removeRealmFromPrincipal",
+    "DigestAuthenticationProvider.enabled",
+    "DigestAuthenticationProvider.digestAlg",
+    "X509AuthenticationProvider.superUser",
+    "ssl.clientAuth",
+    "ssl.clientHostnameVerification",
+];
+
+/// The settings of one server. One that it lacks, such as a TLS setting without TLS, is not compared.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(super) struct Settings {
+    values: BTreeMap<String, serde_json::Value>,
+    /// For each quorum secret, by its proof: the digests of the credentials under it.
+    digests: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+impl Settings {
+    pub(super) fn own(context: &Context, running: &Party) -> Settings {
+        let compared = || {
+            ostler_config::shown(&context.server.config)
+                .into_iter()
+                .filter(|(name, _)| COMPARED.contains(name))
+        };
+        let mut own = Settings {
+            values: compared().map(|(name, value)| (name.to_owned(), value)).collect(),
+            digests: BTreeMap::new(),
+        };
+        let proofs = running.digests(b"");
+        for (name, value) in secrets_of(&context.authenticator.settings()) {
+            for (proof, digest) in proofs.iter().zip(running.digests(&[name.as_bytes(), &value].concat())) {
+                own.digests.entry(proof.clone()).or_default().insert(name.to_owned(), digest);
+            }
+        }
+        own
+    }
+}
+
+/// Returns the settings that are reloaded, each in a form that does not depend on its order.
+pub(super) fn secrets_of(auth: &AuthSettings) -> [(&'static str, Vec<u8>); 4] {
+    let set = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join("\n").into_bytes();
+    let sasl = auth.sasl.as_ref();
+    [
+        ("DigestAuthenticationProvider.superDigest", set(auth.super_digests.clone())),
+        (
+            "ostler.admins",
+            set(auth.admins.iter().map(|entry| format!("{}:{}", entry.id.scheme, entry.id.id)).collect()),
+        ),
+        ("superUser", set(sasl.map(|sasl| sasl.super_users.clone()).unwrap_or_default())),
+        (
+            "the users of ostler.jaasFile",
+            sasl.map(|sasl| sasl.mechanism.all_credentials()).unwrap_or_default(),
+        ),
+    ]
+}
+
+/// Returns one note for the settings that divide the servers in the same way. It has no values, because it is public.
+pub(super) fn differences(all: &BTreeMap<i64, Settings>) -> Vec<Note> {
+    let mut proofs = all.values().flat_map(|settings| settings.digests.keys());
+    let shared = proofs.find(|proof| all.values().all(|settings| settings.digests.contains_key(*proof)));
+    let mut by_name: BTreeMap<&String, BTreeMap<String, Vec<i64>>> = BTreeMap::new();
+    for (&id, Settings { values, digests }) in all {
+        let digests =
+            shared.into_iter().flat_map(|proof| &digests[proof]).map(|(name, digest)| (name, digest.clone()));
+        for (name, value) in values.iter().map(|(name, value)| (name, value.to_string())).chain(digests) {
+            by_name.entry(name).or_default().entry(value).or_default().push(id);
+        }
+    }
+    let mut by_groups: BTreeMap<BTreeSet<Vec<i64>>, Vec<String>> = BTreeMap::new();
+    for (name, groups) in by_name.into_iter().filter(|(_, groups)| groups.len() > 1) {
+        by_groups.entry(groups.into_values().collect()).or_default().push(name.clone());
+    }
+    let note = |(groups, names): (BTreeSet<Vec<i64>>, Vec<String>)| {
+        let group = |ids: &Vec<i64>| {
+            format!(
+                "server{} {}",
+                if ids.len() == 1 { "" } else { "s" },
+                listed(ids.iter().map(i64::to_string).collect())
+            )
+        };
+        let groups = Vec::from_iter(groups.iter().map(group)).join(", another on ");
+        Note::new(
+            Kind::SettingsDiffer,
+            format!("the members differ in {} (one value on {groups})", listed(names)),
+            "make them equal, or finish the rolling change",
+        )
+    };
+    by_groups.into_iter().map(note).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_comparable_values_differ() {
+        let all = json!({
+            "1": {"values": {"a": 1, "b": 1, "tls": 1}, "digests": {"new": {"c": "x", "d": "y"}, "old": {"c": "1", "d": "2"}}},
+            "2": {"values": {"a": 1, "b": 1}, "digests": {"old": {"c": "1", "d": "2"}}},
+            "3": {"values": {"a": 2, "b": 1, "tls": 1}, "digests": {"old": {"c": "1", "d": "3"}}},
+        });
+        let conditions: Vec<_> = differences(&serde_json::from_value(all).unwrap())
+            .into_iter()
+            .map(|note| note.condition)
+            .collect();
+        assert_eq!(
+            conditions,
+            ["the members differ in a and d (one value on servers 1 and 2, another on server 3)"]
+        );
+    }
+
+    #[test]
+    fn the_compared_settings_exist() {
+        assert!(COMPARED.iter().all(|name| ostler_config::find(name).is_some()));
+    }
+}

@@ -1,0 +1,66 @@
+//! Replaces the users and passwords of a running server.
+
+use std::sync::Arc;
+
+use ostler_config::{SaslConfig, ServerConfig};
+use ostler_engine::AuthSettings;
+use ostler_runtime::bootstrap::start_files::is_pipe;
+use ostler_runtime::client_io::logins;
+
+use super::agreement::secrets_of;
+use crate::handle::QUERY_TIMEOUT;
+use crate::http::Context;
+
+const USERS: &str = "SASL users";
+
+/// Takes the settings of `next` that need no restart. Returns those that stay because the new ones are unusable, each with the cause.
+pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static str, String)> {
+    let (old, wanted) = (context.authenticator.settings(), logins::auth_settings(next, None));
+    let mut new = AuthSettings { admins: wanted.admins, ..AuthSettings::clone(&old) };
+    let mut failures = Vec::new();
+    // The digests for another algorithm wait for the restart.
+    if (wanted.digest_enabled, wanted.digest_algorithm) == (old.digest_enabled, old.digest_algorithm) {
+        if wanted
+            .super_digests
+            .iter()
+            .all(|digest| old.super_digests.contains(digest) || old.is_digest(digest))
+        {
+            new.super_digests = wanted.super_digests;
+        } else {
+            failures.push(("superDigest", "the new hash has the wrong length; copy it again".to_owned()));
+        }
+    }
+    if let (Some(sasl), Some(running)) = (&mut new.sasl, &context.server.config.auth.sasl) {
+        let next = next.auth.sasl.as_ref().unwrap_or(running);
+        sasl.super_users.clone_from(&next.super_users);
+        // Kerberos has its users elsewhere, and a change to or from it needs a restart.
+        if !sasl.mechanism.may_wait() && !is_pipe(&running.jaas_file) {
+            match logins::open(&SaslConfig { super_password: next.super_password.clone(), ..running.clone() })
+            {
+                Ok(read) if read.mechanism.may_wait() => failures
+                    .push((USERS, "the JAAS file now asks for Kerberos; restart the server".to_owned())),
+                Ok(read) => sasl.mechanism = read.mechanism,
+                Err(error) => failures.push((USERS, error.to_string())),
+            }
+        }
+    }
+    if secrets_of(&new) != secrets_of(&old) {
+        install(context, new);
+    }
+    for (what, cause) in &failures {
+        tracing::error!("the new {what} cannot be used, so nothing changes: {cause}");
+    }
+    failures
+}
+
+fn install(context: &Context, auth: AuthSettings) {
+    *context.server.recorder.authors().verified.write() = auth.named_digests();
+    *context.authenticator.settings.write() = Arc::new(auth.clone());
+    context.api.logins.end_all();
+    for worker in &context.server.workers {
+        let auth = auth.clone();
+        // A worker that is late still runs the step.
+        let _ = worker.run_step(move |frontend| frontend.set_auth(auth)).recv_timeout(QUERY_TIMEOUT);
+    }
+    tracing::info!("the new users and passwords are in use");
+}

@@ -1,0 +1,133 @@
+//! Checks the identity, the directories and the ports that the next start would use.
+
+use std::num::NonZeroU32;
+use std::path::Path;
+
+use ostler_config::{ListenAddress, ServerConfig};
+use ostler_datadir::autocreate;
+use ostler_datadir::recovery::{RecoveryError, directories};
+use ostler_platform::listen::{self, PortUse};
+use ostler_storage::{RealDisk, stored_identity};
+use rustix::fs::Access;
+
+use crate::handle::ServerHandle;
+
+/// Fails if `next` is not a configuration of this member.
+pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+    let own = server.recorder.server();
+    match &next.ensemble {
+        _ if server.state.membership().members.len() <= 1 => Ok(()),
+        None => Err(RecoveryError::NoServerLines(directories(&next.data).0).to_string()),
+        Some(ensemble) if ensemble.server_id != own => {
+            Err(format!("its myid is now {}; write {own} into that file", ensemble.server_id))
+        }
+        Some(ensemble)
+            if ensemble.servers.len() == 1
+                && server.config.ensemble.as_ref().is_some_and(|it| it.servers.len() > 1) =>
+        {
+            Err("its server lines name no other member; restore them".to_owned())
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+    check_data(server, next)?;
+    if let Some(audit) = next
+        .audit
+        .as_ref()
+        .filter(|audit| audit.file.parent() != Some(&next.data.data_dir) || audit.file.exists())
+    {
+        require_writable(&audit.file, 1)?;
+        if audit.file.is_dir() {
+            return Err(format!("{} is a directory; correct ostler.audit.file", audit.file.display()));
+        }
+    }
+    check_ports(server, next)
+}
+
+fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+    let (open, wanted, membership) = (addresses(&server.config), addresses(next), server.state.membership());
+    let uses = |all: &[(PortUse, ListenAddress)], port| {
+        all.iter().filter(|it| it.1.port == port && port != 0).count()
+    };
+    if let Some((_, ListenAddress { port, .. })) = wanted.iter().find(|(port_use, it)| {
+        !matches!(port_use, PortUse::Servers) && uses(&wanted, it.port) > uses(&open, it.port).max(1)
+    }) {
+        return Err(format!("two settings name port {port}; change one of them"));
+    }
+    // After a reconfig, this process already listens on the quorum port of its new line.
+    let own =
+        membership.by_id(&membership.members).into_iter().find(|(id, _)| id.get() == server.server_id());
+    let is_in_line =
+        |port| own.is_none_or(|(_, member)| member.spec.addresses.iter().any(|it| it.quorum_port == port));
+    for (port_use, address) in
+        wanted.into_iter().filter(|(_, address)| open.iter().all(|it| it.1 != *address))
+    {
+        let is_own =
+            uses(&open, address.port) > 0 || matches!(port_use, PortUse::Servers) && is_in_line(address.port);
+        let address = ListenAddress { port: if is_own { 0 } else { address.port }, ..address };
+        listen::bind(port_use, &address, 0, Some(NonZeroU32::MIN)).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// A member without any data fetches it from the others, unless it is the sole voter. One that finds only a part does not start.
+fn check_data(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+    autocreate::check_directories(&next.data).map_err(|error| error.to_string())?;
+    let (status, used, named) =
+        (server.metrics.status(), directories(&server.config.data), directories(&next.data));
+    let identity = stored_identity(&RealDisk, &named.0).map_err(|error| error.to_string())?;
+    let is_sole_voter = status.membership.voters.iter().eq([&status.node]);
+    let is_lost = is_sole_voter && status.serving && identity.is_none();
+    let both = [(&used.0, &named.0), (&used.1, &named.1)].map(|(used, named)| {
+        (named, named.canonicalize().is_ok_and(|named| used.canonicalize().is_ok_and(|used| used == named)))
+    });
+    for (named, is_same) in both {
+        require_writable(named, usize::MAX)?;
+        if is_lost || !is_same && (is_sole_voter || both[0].1 != both[1].1) {
+            return Err(format!(
+                "{} does not have its current data; restore the directory or the setting, and move data only while the server is stopped",
+                named.display()
+            ));
+        }
+    }
+    match identity {
+        Some(identity) if identity.node_id != status.node.0 && status.serving => {
+            Err(format!("{} has the data of another server; check dataDir", named.0.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A start creates up to `missing` components of the path.
+fn require_writable(path: &Path, missing: usize) -> Result<(), String> {
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let existing = absolute.ancestors().take(missing.saturating_add(1)).find(|path| path.exists());
+    rustix::fs::access(existing.unwrap_or(path), Access::WRITE_OK).map_err(|error| {
+        format!(
+            "cannot write to {}: {error}; check the path, its owner, and ReadWritePaths= of a systemd unit",
+            path.display()
+        )
+    })
+}
+
+/// Returns the addresses without which a server does not start.
+fn addresses(config: &ServerConfig) -> Vec<(PortUse, ListenAddress)> {
+    let ports = [
+        (PortUse::Clients, config.listen.client.clone()),
+        (PortUse::Linearizable, config.listen.linearizable.clone()),
+        (PortUse::Secure, config.listen.secure.clone()),
+        (PortUse::Metrics, config.metrics.prometheus.as_ref().map(|endpoint| endpoint.listen.clone())),
+    ];
+    let quorum = config
+        .ensemble
+        .iter()
+        .filter(|_| !config.is_standalone())
+        .flat_map(|ensemble| ensemble.quorum_listen());
+    ports
+        .into_iter()
+        .filter_map(|(port_use, address)| Some((port_use, address?)))
+        .chain(quorum.map(|address| (PortUse::Servers, address)))
+        .collect()
+}

@@ -1,0 +1,46 @@
+//! Applies changed credentials to the open connections.
+
+use ostler_types::SessionId;
+
+use crate::frontend::Frontend;
+use crate::frontend::connection::{Connection, ConnectionEnd};
+use crate::{AuthSettings, ConnId};
+
+impl Frontend {
+    /// Replaces the users and passwords, and closes the connections whose identities they no longer give.
+    pub fn set_auth(&mut self, auth: AuthSettings) {
+        let old = std::mem::replace(&mut self.settings.auth, auth);
+        self.may_have_old_logins = true;
+        for id in self.connection_ids() {
+            if self.settings.auth.withdraws(&old, &self.connections[id].auth) {
+                self.revoke(id, "the user, or the super user's password, has been removed");
+            }
+        }
+    }
+
+    /// Closes a connection. Its session remains, as after any other failure to authenticate.
+    pub fn revoke(&mut self, id: ConnId, reason: &str) {
+        if !self.is_closing(id) {
+            self.audit_login(id, reason);
+            self.close(id, ConnectionEnd::Revoked);
+        }
+    }
+
+    /// Returns up to `limit` sessions whose SASL user has another password than at their login.
+    pub fn old_logins(&mut self, limit: usize) -> Vec<SessionId> {
+        if !self.may_have_old_logins {
+            return Vec::new();
+        }
+        let is_old = |connection: &&Connection| {
+            let user = connection.auth.iter().find(|id| id.scheme == "sasl");
+            let current = user.and_then(|user| self.settings.auth.credentials(&user.id).first().copied());
+            // A session for the HTTP API has its user without a login.
+            current.is_some_and(|current| {
+                ![current, Default::default()].contains(&connection.login.credential())
+            })
+        };
+        let found: Vec<_> = self.connections.iter().filter(is_old).take(limit).map(|it| it.session).collect();
+        self.may_have_old_logins = !found.is_empty();
+        found
+    }
+}

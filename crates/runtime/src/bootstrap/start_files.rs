@@ -1,0 +1,92 @@
+//! Loads the credentials of a configuration as a start does, without starting anything.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ostler_config::ServerConfig;
+use ostler_peers::Secret;
+use ostler_platform::tls::{Audience, KeySet};
+use ostler_tls::TlsSettings;
+
+use super::ensemble::configured_secrets;
+use crate::client_io::logins;
+
+pub struct StartFiles {
+    pub clients: Option<Arc<KeySet>>,
+    pub servers: Option<Arc<KeySet>>,
+    pub secrets: Vec<Secret>,
+}
+
+impl StartFiles {
+    /// Returns the files that [`load`](Self::load) reads.
+    pub fn paths(config: &ServerConfig) -> Vec<PathBuf> {
+        let quorum = (!config.is_standalone()).then_some(&config.quorum);
+        let stores =
+            config.tls.iter().map(|tls| &tls.settings).chain(quorum.and_then(|quorum| quorum.tls_in_use()));
+        let jaas_files = config
+            .auth
+            .sasl
+            .iter()
+            .map(|sasl| &sasl.jaas_file)
+            .chain(quorum.and_then(|it| Some(&it.logins.as_ref()?.jaas_file)));
+        stores
+            .flat_map(TlsSettings::files)
+            .chain(jaas_files.chain(quorum.and_then(|it| it.secret_file.as_ref())).cloned())
+            .collect()
+    }
+
+    /// Returns `None` if one of the files is a pipe, and otherwise the error of a start.
+    pub fn load(config: &ServerConfig) -> Result<Option<StartFiles>, String> {
+        if StartFiles::paths(config).iter().any(|path| is_pipe(path)) {
+            return Ok(None);
+        }
+        if let Some(Err(error)) = config.auth.sasl.as_ref().map(logins::open)
+            && !error.is_of_environment()
+        {
+            return Err(error.to_string());
+        }
+        let read = |audience, settings: Option<&TlsSettings>| {
+            settings.map(|it| KeySet::read(audience, it)).transpose().map_err(|error| error.to_string())
+        };
+        let mut files = StartFiles {
+            clients: read(Audience::Clients, config.tls.as_ref().map(|tls| &tls.settings))?,
+            servers: None,
+            secrets: Vec::new(),
+        };
+        if !config.is_standalone() {
+            files.servers = read(Audience::Servers, config.quorum.tls_in_use())?;
+            files.secrets = configured_secrets(config).map_err(|error| error.to_string())?;
+        }
+        Ok(Some(files))
+    }
+
+    /// Like [`load`](Self::load), for `--print-config`. Returns a warning if a file is not checked.
+    pub fn check(config: &ServerConfig) -> Result<Option<String>, String> {
+        let failure =
+            |path: &PathBuf| if is_pipe(path) { None } else { Some(std::fs::File::open(path).err()?.kind()) };
+        if let Some(path) =
+            StartFiles::paths(config).iter().find(|path| failure(path) == Some(ErrorKind::PermissionDenied))
+        {
+            return Ok(Some(format!(
+                "keys and passwords are not checked: permission denied for {}; run this as the server's user",
+                path.display()
+            )));
+        }
+        // Every release has accepted `ostler.jaasFile` here without its file.
+        let mut config = config.clone();
+        let missing = config.auth.sasl.take_if(|sasl| failure(&sasl.jaas_file) == Some(ErrorKind::NotFound));
+        StartFiles::load(&config)?;
+        Ok(missing.map(|sasl| {
+            format!(
+                "ostler.jaasFile names {}, which does not exist; the server cannot start without it",
+                sasl.jaas_file.display()
+            )
+        }))
+    }
+}
+
+/// Whether a file can be read only once.
+pub fn is_pipe(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir())
+}

@@ -305,6 +305,38 @@ impl Access {
         }
     }
 
+    /// Sends a word to an Ostler server with the rights of an administrator: through the server on this machine, or with the
+    /// credentials. Returns `None` if there are neither.
+    pub(crate) async fn ask_as_admin(
+        &self,
+        address: &ServerAddress,
+        word: &[u8; 4],
+        time_limit: std::time::Duration,
+    ) -> Option<Result<String, String>> {
+        let relayed =
+            async { Some(self.relay.as_ref()?.ask(self.relay.as_ref()?.member(address).await?, word).await) };
+        if let Some(answer) = timeout(time_limit, relayed).await.ok()? {
+            return Some(
+                answer
+                    .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+                    .map_err(|error| error.to_string()),
+            );
+        }
+        if !self.logs_in && !self.is_encrypted() && self.identities.is_empty() {
+            return None;
+        }
+        let api = endpoint::Endpoint::remote(&[address.to_string().parse().ok()?], self, None).ok()?;
+        let answer = api
+            .get(
+                "response",
+                &crate::http::target(&format!("words/{}", String::from_utf8_lossy(word)), &[]),
+                time_limit,
+            )
+            .await;
+        api.close().await;
+        Some(answer.map_err(|error| error.to_string()))
+    }
+
     /// Returns the server on this machine, for a command that sends words.
     pub(crate) fn relay(&self) -> Option<&Relay> {
         self.relay.as_deref()

@@ -5,6 +5,7 @@ mod args;
 #[cfg(test)]
 mod fake_server;
 mod health;
+mod limits;
 mod load;
 mod members;
 mod paths;
@@ -154,6 +155,7 @@ pub fn status(args: &StatusArgs) -> ExitCode {
         let members: Vec<Member> = connect.servers.into_iter().map(Member::named).collect();
         let mut answers = ask(&access, &members, time_limit).await;
         let split = split::find(&access, &mut answers, time_limit).await;
+        limits::add_names(&access, &mut answers, time_limit).await;
         print(&answers, Scope::Some, split.as_ref(), args.json)?;
         Ok(split.is_none() && answers.iter().all(|answer| answer.state.is_healthy()))
     })
@@ -169,6 +171,7 @@ pub fn members(args: &MembersArgs) -> ExitCode {
         let (members, are_all) = members::of(&access, &connect, time_limit).await;
         let mut answers = ask(&access, &members, time_limit).await;
         let split = split::find(&access, &mut answers, time_limit).await;
+        limits::add_names(&access, &mut answers, time_limit).await;
         print(&answers, health::scope(are_all), split.as_ref(), args.status.json)?;
         Ok(are_all && split.is_none() && is_healthy(&answers))
     })
@@ -216,9 +219,14 @@ fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, json: 
         text = match io::stdout().is_terminal() {
             // The summary would call the servers healthy.
             true if split.is_some() => table(answers) + "\n",
-            true => table(&without_remedies(answers)) + "\n" + &health::text(answers, scope, page),
+            true => {
+                table(&without_remedies(answers))
+                    + "\n"
+                    + &health::text(answers, scope, page)
+                    + &limits::text(answers, page)
+            }
             // Keep the non-terminal output stable: scripts parse it.
-            false => table(answers) + &health::notes(answers),
+            false => table(answers) + &health::notes(answers) + &limits::lines(answers),
         };
     }
     crate::terminal::print_styled(&text)?;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ostler_analysis::limits::Limit;
 use ostler_diagnosis::health::note::{self, Note};
 use ostler_diagnosis::survival::MemberReport;
 use serde::Serialize;
@@ -60,6 +61,12 @@ pub struct ServerStats {
     pub(super) notes: Vec<Note>,
     #[serde(skip)]
     pub(super) report: Option<Box<MemberReport>>,
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "with_texts")]
+    pub(super) limits: Vec<Limit>,
+}
+
+fn with_texts<S: serde::Serializer>(limits: &[Limit], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(limits.iter().map(|limit| limit.clone().described(Vec::new())))
 }
 
 /// The last transaction that a server has applied.
@@ -134,6 +141,7 @@ impl ServerStats {
             warning: texts.warnings.into_iter().next(),
             notes,
             report: MemberReport::read(answer).map(Box::new),
+            limits: answer.lines().filter_map(Limit::from_line).collect(),
         })
     }
 }
@@ -190,6 +198,7 @@ mod tests {
                 mode: Mode::Leader,
                 version: "3.9.5".to_owned(),
                 release: None,
+                limits: Vec::new(),
                 zxid: Zxid(0x1_0000_000a),
                 connections: 3,
                 outstanding: 1,

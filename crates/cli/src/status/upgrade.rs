@@ -1,5 +1,6 @@
 //! `ostler upgrade-check`: checks that stopping a server does not affect the clients of the others.
 
+mod rehearsal;
 mod sample;
 mod verdict;
 
@@ -93,6 +94,10 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
         sample = Sample::new(sample.answers, sample.stopped);
         settle(access, &mut sample, time_limit).await;
         sample.read_older_links(access, time_limit).await;
+    }
+    if verdict::reasons(&sample).is_empty() {
+        sample.reports = rehearsal::run(access, &sample, time_limit).await;
+        sample.refresh(access, time_limit).await;
     }
     let backup = backup_status(access, &sample.answers, time_limit).await;
     Verdict::new(sample, backup)

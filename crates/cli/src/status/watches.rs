@@ -65,7 +65,17 @@ async fn watches(access: &Access, answer: &ServerStatus, args: &WatchesArgs) -> 
     let address = answer.member.address.to_string();
     match four_letter::ask_lines(access, &address, bytes, args.status.time_limit(), take).await {
         Ok(()) if !is_allowed => {
-            Err(format!("command not allowed: add {word} to 4lw.commands.whitelist in its configuration"))
+            let refusal =
+                format!("command not allowed: add {word} to 4lw.commands.whitelist in its configuration");
+            let as_admin = access.ask_as_admin(&answer.member.address, bytes, args.status.time_limit());
+            let answer = if stats.is_ostler() { as_admin.await } else { None };
+            let text =
+                answer.ok_or(&refusal)?.map_err(|error| format!("{refusal}. The API failed too: {error}"))?;
+            let mut list = WatchList::default();
+            text.lines().for_each(|line| list.add(line, args.path.as_deref()));
+            (text.lines().last() == Some(""))
+                .then_some(list)
+                .ok_or_else(|| "the list is incomplete: try again".to_owned())
         }
         Ok(()) if is_complete => Ok(list),
         Ok(()) => Err("the server closed the connection before the end of the list: try again".to_owned()),

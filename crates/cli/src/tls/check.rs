@@ -103,7 +103,9 @@ fn stores_in(dir: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Result<()> {
             if depth > 0 {
                 stores_in(&path, depth - 1, files)?;
             }
-        } else if path.extension().is_some_and(|extension| extension == "pem") {
+        } else if path.extension().is_some_and(|extension| extension == "pem")
+            && !path.ends_with(super::ca_directory::REVOKED)
+        {
             files.push(path);
         }
     }

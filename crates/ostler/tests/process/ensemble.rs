@@ -314,6 +314,13 @@ impl Ensemble {
         four_letter_word(self.address(id), word).unwrap_or_default()
     }
 
+    /// Waits until `srvr` has this text, or no longer has it.
+    pub fn wait_for_report(&self, id: u8, text: &str, is_present: bool) {
+        wait_for(&format!("`{text}` on server {id}: {is_present}"), || {
+            self.word(id, "srvr").contains(text) == is_present
+        });
+    }
+
     /// The mode that a server reports, if it serves.
     pub fn mode(&self, id: u8) -> Option<String> {
         let answer = self.word(id, "srvr");

@@ -1,6 +1,7 @@
 //! Tests of the server as a process: kills, stops, stalls, full disks, and data that it must refuse.
 
 mod admin;
+mod approaching_limits;
 mod autocreate;
 mod backup;
 mod bench;
@@ -11,6 +12,7 @@ mod container;
 mod content;
 mod copies;
 mod counters;
+mod credentials;
 mod default_server;
 mod deletions;
 mod descriptors;
@@ -44,6 +46,7 @@ mod logins;
 mod membership;
 mod memory;
 mod migration;
+mod next_start;
 mod prompt;
 mod proxy;
 mod put_back;

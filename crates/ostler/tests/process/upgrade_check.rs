@@ -6,7 +6,7 @@ use crate::ensemble::Ensemble;
 use crate::server::{run, text, wait_for};
 
 /// Returns the exit status and report for the first of `servers`, with a generous timeout.
-fn check(servers: &str, more: &[&str]) -> (i32, Value) {
+pub fn check(servers: &str, more: &[&str]) -> (i32, Value) {
     ask(servers, &[&["--timeout", "20000"], more].concat())
 }
 
@@ -16,7 +16,7 @@ fn ask(servers: &str, more: &[&str]) -> (i32, Value) {
     (output.status.code().unwrap(), answer.unwrap_or_else(|_| panic!("{}", text(&output.stderr))))
 }
 
-fn reasons(answer: &Value) -> String {
+pub fn reasons(answer: &Value) -> String {
     answer["reasons"].as_array().unwrap().iter().map(|reason| reason["text"].as_str().unwrap()).collect()
 }
 

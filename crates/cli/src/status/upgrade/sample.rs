@@ -21,6 +21,7 @@ pub(super) struct Sample {
     pub(super) newest: Zxid,
     /// The broken links that are known only from `mntr`.
     older_links: Vec<(i64, i64)>,
+    pub(super) reports: super::rehearsal::Reports,
 }
 
 impl Sample {
@@ -29,7 +30,13 @@ impl Sample {
             (answers, stopped) = (vec![answers.swap_remove(stopped)], 0);
         }
         let newest = answers.iter().filter_map(|answer| Some(answer.state.stats()?.zxid)).max();
-        Sample { answers, stopped, newest: newest.unwrap_or_default(), older_links: Vec::new() }
+        Sample {
+            answers,
+            stopped,
+            newest: newest.unwrap_or_default(),
+            older_links: Vec::new(),
+            reports: Default::default(),
+        }
     }
 
     /// Queries again the servers that were serving. The others may take the whole time limit.
@@ -81,7 +88,11 @@ impl Sample {
                 .filter(|it| it.0)
                 .for_each(|(_, fault)| survival.add_fault(self.id(at), fault));
         }
-        self.older_links.iter().for_each(|&(one, other)| survival.break_link(one, other));
+        self.older_links
+            .iter()
+            .copied()
+            .chain(self.failed_probes())
+            .for_each(|(one, other)| survival.break_link(one, other));
         survival
     }
 
@@ -94,6 +105,13 @@ impl Sample {
         let has_missing_links = survival.missing_links(Some(self.id(self.stopped))).is_some();
         self.others().any(is_late)
             || has_missing_links && (self.stops_leader() || !survival.can_stop(self.id(self.stopped)))
+    }
+
+    /// Returns the ids of the servers between which a large message has not arrived.
+    pub(super) fn failed_probes(&self) -> impl Iterator<Item = (i64, i64)> {
+        let reports =
+            self.reports.iter().filter_map(|(&at, report)| Some((self.id(at), report.as_ref().ok()?)));
+        reports.flat_map(|(id, report)| report.unreachable.iter().map(move |&other| (id, other)))
     }
 
     pub(super) fn stops_leader(&self) -> bool {

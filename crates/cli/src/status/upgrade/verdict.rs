@@ -78,12 +78,18 @@ impl Verdict {
         let reasons = reasons(&sample);
         let Sample { answers, stopped, .. } = sample;
         let server = &answers[stopped].member;
+        let is_reason = |note: &String| reasons.iter().any(|reason| note.starts_with(&reason.text));
+        let notes = notes(&answers, stopped)
+            .into_iter()
+            .filter(|note| !is_reason(note))
+            .chain([backup(backup_status)])
+            .collect();
         Verdict {
             is_safe: reasons.is_empty(),
             server: server.address.to_string(),
             id: server.id,
             reasons,
-            notes: notes(&answers, stopped).into_iter().chain([backup(backup_status)]).collect(),
+            notes,
             backup_age_s: match backup_status {
                 BackupStatus::Age(age_s) => Some(age_s),
                 BackupStatus::NotFound | BackupStatus::NotAllowed | BackupStatus::NoResponse => None,
@@ -124,11 +130,11 @@ fn mode(answer: &ServerStatus) -> Option<Mode> {
     Some(answer.state.stats()?.mode)
 }
 
-/// Returns the reasons not to stop the server. There are none if it is the only one.
+/// Returns the reasons not to stop the server.
 pub(super) fn reasons(sample: &Sample) -> Vec<Problem> {
     let (answers, stopped) = (&sample.answers, sample.stopped);
     let others = || answers.iter().enumerate().filter(|(at, _)| *at != stopped).map(|(_, answer)| answer);
-    let mut reasons = Vec::new();
+    let mut reasons = super::rehearsal::reasons(sample);
     if answers.len() == 1 {
         return reasons;
     }
@@ -154,7 +160,7 @@ pub(super) fn reasons(sample: &Sample) -> Vec<Problem> {
     {
         reasons.push(problem(
             format!("The remaining voters are not fully connected: {links}."),
-            "Check the network and the firewalls between them.",
+            "Check the network and the firewalls between them, and whether large packets pass (MTU).",
         ));
     }
 

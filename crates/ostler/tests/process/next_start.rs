@@ -1,0 +1,113 @@
+//! Running servers whose files have changed.
+
+use std::fs;
+use std::time::Duration;
+
+use ostler_tls::Authority;
+
+use crate::ensemble::Ensemble;
+use crate::server::{run, text};
+use crate::upgrade_check::{check, reasons};
+
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const MEMBERS: [(u8, &str); 3] = [(1, "participant"), (2, "participant"), (3, "participant")];
+const RELOAD_FAILED: &str = "it keeps its old key and trust stores";
+
+fn keys(authority: &Authority, host: &str) -> String {
+    authority.server(&[host.to_owned()], YEAR).unwrap().pem().reveal().to_owned()
+}
+
+fn write(ensemble: &Ensemble, id: u8, name: &str, content: &str) {
+    fs::write(ensemble.server_dir(id).join(name), content).unwrap();
+}
+
+fn with_tls(authority: &Authority) -> Ensemble {
+    let mut ensemble = Ensemble::new(3);
+    for id in 1..=3 {
+        let settings = format!(
+            "sslQuorum=true\nssl.quorum.keyStore.location={0}/keys\nssl.quorum.trustStore.location={0}/trust",
+            ensemble.server_dir(id).display()
+        );
+        ensemble.configure(id, &MEMBERS, &settings);
+        write(&ensemble, id, "keys", &keys(authority, "127.0.0.1"));
+        write(&ensemble, id, "trust", &authority.trust_pem());
+        ensemble.start(id);
+    }
+    ensemble.wait_until_all_serve();
+    ensemble
+}
+
+fn restart_when_allowed(ensemble: &mut Ensemble, id: u8) {
+    let (status, answer) = check(&ensemble.address(id).to_string(), &["--wait", "60"]);
+    assert_eq!(status, 0, "{answer:#}");
+    ensemble.stop(id);
+    ensemble.start_until_it_serves(id);
+}
+
+fn assert_refused(ensemble: &Ensemble, id: u8, reason: &str) {
+    let (status, answer) = check(&ensemble.address(id).to_string(), &[]);
+    assert!(status == 1 && reasons(&answer).contains(reason), "{reason}: {answer:#}");
+}
+
+#[test]
+fn a_bad_renewal_is_not_used_and_a_new_authority_is_once_all_trust_it() {
+    let [old, new] = ["Old", "New"].map(|name| Authority::new(name, YEAR).unwrap());
+    let mut ensemble = with_tls(&old);
+    restart_when_allowed(&mut ensemble, 1);
+    for (content, reason) in [
+        (keys(&old, "127.0.0.1")[..300].to_owned(), "could not start again"),
+        (keys(&old, "192.0.2.1"), "it is not for 127.0.0.1"),
+        (keys(&new, "127.0.0.1"), "would refuse the certificate of server 1"),
+    ] {
+        for id in [1, 2] {
+            write(&ensemble, id, "keys", &content);
+        }
+        assert_refused(&ensemble, 1, reason);
+        ensemble.wait_for_report(1, RELOAD_FAILED, true);
+    }
+    // Its new links show which certificates the others present.
+    restart_when_allowed(&mut ensemble, 3);
+
+    (1..=3).for_each(|id| write(&ensemble, id, "trust", &(old.trust_pem() + &new.trust_pem())));
+    (1..=3).for_each(|id| ensemble.wait_for_report(id, RELOAD_FAILED, false));
+    restart_when_allowed(&mut ensemble, 1);
+    write(&ensemble, 1, "trust", &new.trust_pem());
+    assert_refused(&ensemble, 1, "would refuse the certificate of server 3");
+    write(&ensemble, 3, "keys", &keys(&new, "127.0.0.1"));
+    restart_when_allowed(&mut ensemble, 1);
+}
+
+#[test]
+fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(&[1, 2, 3], "");
+    let file = ensemble.config_file(1);
+    for (lines, reason) in [
+        ("tickTime=soon", "tickTime"),
+        ("quorum.secretFile=/missing/secret", "/missing/secret"),
+        ("secureClientPort=1\nssl.clientAuth=none\nssl.keyStore.location=/missing/keys", "/missing/keys"),
+    ] {
+        ensemble.configure(1, &MEMBERS, lines);
+        assert_refused(&ensemble, 1, reason);
+        let printed = run(&["serve", file.to_str().unwrap(), "--print-config"]);
+        assert!(printed.status.code() == Some(2) && text(&printed.stderr).contains(reason), "{printed:?}");
+    }
+    for (members, lines, reason) in [
+        (3, "ostler.admins=ann:secret".to_owned(), "ostler.admins: expected"),
+        (1, String::new(), "no other member"),
+        (3, format!("dataLogDir={}", ensemble.server_dir(1).display()), "its current data"),
+        (3, "audit.enable=true\nostler.audit.file=/tmp".to_owned(), "is a directory"),
+    ] {
+        ensemble.configure(1, &MEMBERS[..members], &lines);
+        assert_refused(&ensemble, 1, reason);
+    }
+    ensemble.configure(1, &MEMBERS, "");
+    fs::write(ensemble.data_dir(1).join("myid"), "2").unwrap();
+    assert_refused(&ensemble, 1, "its myid is now 2");
+
+    for id in 1..=3 {
+        ensemble.configure(id, &MEMBERS, "jute.maxbuffer=2000000");
+        restart_when_allowed(&mut ensemble, id);
+        ensemble.wait_for_report(1, "the members differ in jute.maxbuffer", id < 3);
+    }
+}

@@ -6,8 +6,8 @@ import { to, toSession } from "./route.js";
 /** @import { Finding, OneSession } from "./types.d.ts" */
 
 /** @param {{ session: OneSession }} properties */
-export function Explanation({ session: { diagnosis, life, ephemeral_paths } }) {
-  return html`<${Prose} text=${diagnosis.explanation} source=${[life, ephemeral_paths]} />`;
+export function Explanation({ session: { diagnosis, life, ephemeral_paths, circumstances } }) {
+  return html`<${Prose} text=${diagnosis.explanation} source=${[life, ephemeral_paths, circumstances]} />`;
 }
 
 /** @param {{ findings?: Finding[], source?: unknown, here?: string }} properties `here`: the session that the page shows */

@@ -72,7 +72,7 @@ function Entry({ servers, path, session, client, identity, is_redacted, left, un
     ${
       amount
         ? html`<p class="left" title=${text}><b class="attention">${amount}</b>${time && html` <small>${time} at this rate</small>`}</p>`
-        : html`<p class="reason attention"><${UserText} text=${text} /></p>`
+        : unit && html`<p class="reason attention"><${UserText} text=${text} /></p>`
     }
   </li>`;
 }

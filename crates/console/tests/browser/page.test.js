@@ -137,7 +137,7 @@ test("limits are grouped by kind, with links, names as text, and each remedy onc
     ],
     "Silence of a client": [`${client} x509:${SUBJECT} server 2 0.9 s short of the timeout`],
     "Server certificate": ["server 3 expires in 2 d"],
-    "Old password": [`${client} sasl:ann server 2 A client logged in with a password that has changed.`],
+    "Old password": [`${client} sasl:ann server 2`],
   })) {
     assert.deepEqual(await limitsOf(page, title), entries);
   }

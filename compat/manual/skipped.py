@@ -4,7 +4,7 @@ from __future__ import annotations
 
 SKIPPED: dict[tuple[str, ...], str] = {
     ("deploy", "1. Install", "dnf install"): "the hosts run Debian; the suite `packages` installs the rpm",
-    ("security", "Kerberos"): "needs a KDC and a build; the suite `packages` logs in to the package with Kerberos",
+    ("security", "Kerberos"): "needs a KDC; the suite `packages` logs in to the package with Kerberos",
     ("zones", "Three zones", "server."): "for a new ensemble; crates/ostler/tests/process/zones.rs starts one from these lines",
     ("zones", "A second site with observers"): "needs five hosts; crates/ostler/tests/process/zones.rs starts them from these lines",
     ("backup", "Schedule backups", "[Service]"): "needs systemd; the suite `systemd` runs it",

@@ -179,7 +179,7 @@ class Operator:
         self.workstation.run(fill(self.blocks("security", "Add and renew certificates")[0].text(), {"10.0.0.4": new.name}))
         new.run(self.blocks("deploy", "1. Install")[0].line("apt install"))
         self.copy_certificate(new, "zk4.example.com")
-        self.first.run(f"for file in {CONFIGURATION} /etc/ostler/quorum-secret /etc/zookeeper/jaas.conf; do scp -p $file zk4:$file; done")
+        self.first.run(f"for file in {CONFIGURATION} /etc/ostler/quorum-secret /etc/ostler/jaas.conf; do scp -p $file zk4:$file; done")
         new.run(self.blocks("security", "Logins by SASL")[1].text())
         [commands] = self.blocks("members", "Use reconfig")
         add = fill(commands.line("--add"), ONLY_TLS)
@@ -245,7 +245,7 @@ class Operator:
 
     def copy_certificate(self, host: Host, name: str) -> None:
         block = self.blocks("security", "Enable TLS")[0]
-        commands = "\n".join(block.line(part) for part in ("mkdir", "scp", "chown"))
+        commands = "\n".join(block.line(part) for part in ("scp", "chown"))
         self.workstation.run(fill(commands, {"servers/zk1": f"servers/{name}", "root@zk1": f"root@{host.name}"}))
 
     def apply(self, settings: str) -> None:

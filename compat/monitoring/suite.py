@@ -39,6 +39,8 @@ DASHBOARD = MONITORING / "ostler-dashboard.json"
 RELEASED = {"ostler_fsync_threshold_exceed_count", "ostler_leader_changes", "ostler_passed_on_again", "ostler_sessions_created"}
 # Metrics that are there only when something has happened.
 RARE = {"ostler_data_set_aside_timestamp_seconds", "ostler_tenant_refused_total"}
+# Limits that have no series here. The other parts of an expression with one of these are checked.
+RARE_LIMITS = ('key="old_password"', 'key=~"server_certificate|authority_certificate"')
 # Time for everything to be there.
 PATIENCE_S = 60
 CONFIGURATION = """
@@ -77,6 +79,8 @@ def run(kit: Kit) -> list[outcomes.Case]:
             prometheus.wait("it sees the writes of all servers", prometheus.has_seen_writes)
             prometheus.wait("it sees the traffic by namespace", prometheus.has_seen_namespaces)
             prometheus.wait("it sees a backup", prometheus.has_seen_a_backup)
+            approach_a_limit(members[0])
+            prometheus.wait("it sees a value near its limit", lambda: prometheus.query('ostler_limits_approaching{key="value_size"}'))
             cases += prometheus.cases()
     finally:
         # All at once: one that stops alone tries to leave the others in order.
@@ -124,8 +128,17 @@ def work(members: list[servers.Server]) -> None:
     """Reads and writes at every server."""
     script = "create /m\n" + "set /m x\nget /m\n" * 20 + "delete /m\n"
     for member in members:
-        shell = [toolchain.ostler_binary(), "shell", member.address]
-        subprocess.run(shell, input=script, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
+        run_script(member, script)
+
+
+def approach_a_limit(member: servers.Server) -> None:
+    """Writes a value of 95 % of `jute.maxbuffer`."""
+    run_script(member, f"create /large {'x' * 1_000_000}\n")
+
+
+def run_script(member: servers.Server, script: str) -> None:
+    shell = [toolchain.ostler_binary(), "shell", member.address]
+    subprocess.run(shell, input=script, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
 
 
 def checked(name: str, *arguments: str | Path) -> outcomes.Case:
@@ -247,6 +260,7 @@ class Prometheus:
         for expression in expressions:
             if metrics_of(expression) & RARE:
                 continue
-            faults += [f"there is no metric {metric}" for metric in metrics_of(expression) if metric not in names]
-            faults += [f"no data: {part}" for part in parts_of(expression) if not self.query(part)]
+            parts = [part for part in parts_of(expression) if not any(kind in part for kind in RARE_LIMITS)]
+            faults += [f"there is no metric {metric}" for part in parts for metric in metrics_of(part) if metric not in names]
+            faults += [f"no data: {part}" for part in parts if not self.query(part)]
         return outcomes.Case(name, outcomes.FAILED if faults else outcomes.PASSED, "; ".join(faults))

@@ -182,3 +182,72 @@ tests:
         eval_time: 1500m
         exp_samples:
           - {labels: '{alertname="OstlerDiskFullInDays", instance="fast"}', value: 1}
+
+  - name: a limit has one alert for each kind, until it is remedied
+    interval: 1m
+    input_series:
+      - {series: 'ostler_limits_approaching{job="ostler", instance="a", key="list_size"}', values: "1x9 stale"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="list_size"}', values: "2x9 stale"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="xids"}', values: "1x9 stale"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="client_certificate"}', values: "1x9 stale"}
+      - {series: 'ostler_limit_seconds_left{job="ostler", instance="b", key="client_certificate"}', values: "3600x9 stale"}
+    promql_expr_test:
+      - expr: &warnings count by (alertname, instance, key) (ALERTS{alertstate="firing", job="ostler"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OstlerLimitApproaching", key="client_certificate"}', value: 1}
+          - {labels: '{alertname="OstlerLimitApproaching", key="list_size"}', value: 1}
+          - {labels: '{alertname="OstlerLimitApproaching", key="xids"}', value: 1}
+      - expr: *warnings
+        eval_time: 11m
+
+  - name: a server has one alert for its certificates
+    interval: 1m
+    input_series:
+      - {series: 'ostler_certificate_seconds_left{job="ostler", instance="days"}', values: "172800x9"}
+      - {series: 'ostler_limit_seconds_left{job="ostler", instance="days", key="authority_certificate"}', values: "172800x9"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="days", key="authority_certificate"}', values: "1x9"}
+      - {series: 'ostler_limit_seconds_left{job="ostler", instance="days", key="server_certificate"}', values: "172800x9"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="days", key="server_certificate"}', values: "1x9"}
+      - {series: 'ostler_certificate_seconds_left{job="ostler", instance="weeks"}', values: "2000000x9"}
+      - {series: 'ostler_limit_seconds_left{job="ostler", instance="weeks", key="server_certificate"}', values: "2000000x9"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="weeks", key="server_certificate"}', values: "1x9"}
+    promql_expr_test:
+      - expr: *warnings
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="OstlerCertificateEnds", instance="days"}', value: 1}
+          - {labels: '{alertname="OstlerCertificateEnds", instance="weeks"}', value: 1}
+
+  - name: a bad file has one alert, unless it is corrected at once
+    interval: 1m
+    input_series:
+      - {series: 'ostler_next_start_problems{job="ostler", instance="damaged"}', values: "1x9"}
+      - {series: 'ostler_reload_failures{job="ostler", instance="damaged"}', values: "1x9"}
+      - {series: 'ostler_next_start_problems{job="ostler", instance="refused"}', values: "0x9"}
+      - {series: 'ostler_reload_failures{job="ostler", instance="refused"}', values: "1x9"}
+      - {series: 'ostler_next_start_problems{job="ostler", instance="corrected"}', values: "0x4 1x2 0x2"}
+      - {series: 'ostler_reload_failures{job="ostler", instance="corrected"}', values: "0x4 1x2 0x2"}
+    promql_expr_test:
+      - expr: *warnings
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="OstlerCannotRestart", instance="damaged"}', value: 1}
+          - {labels: '{alertname="OstlerReloadFailed", instance="refused"}', value: 1}
+
+  - name: a rolling change has an alert only if it is left unfinished
+    interval: 1m
+    input_series:
+      - {series: 'ostler_differing_settings{job="ostler", instance="a"}', values: "1x100 0x9"}
+      - {series: 'ostler_differing_settings{job="ostler", instance="b"}', values: "1x100 0x9"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="a", key="old_password"}', values: "3x100 stale"}
+    promql_expr_test:
+      - expr: *warnings
+        eval_time: 70m
+      - expr: *warnings
+        eval_time: 95m
+        exp_samples:
+          - {labels: '{alertname="OstlerOldPasswordInUse"}', value: 1}
+          - {labels: '{alertname="OstlerSettingsDiffer"}', value: 1}
+      - expr: *warnings
+        eval_time: 105m

@@ -181,13 +181,54 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the files and connections that it may open."
           action: Raise LimitNOFILE of the systemd unit, or "--ulimit nofile" of the container, and restart the server.
 
-      # Security.
-      - alert: OstlerCertificateEnds
-        expr: ostler_certificate_seconds_left < 604800
+      # Early warnings. Several servers can report the same znode, so a limit has one alert for each ensemble and kind.
+      - alert: OstlerLimitApproaching
+        expr: max by (job, key) (ostler_limits_approaching{key!~"server_certificate|authority_certificate|old_password"}) > 0
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
-          action: Renew it, with "ostler tls renew" if Ostler has made it. Servers take the new file up without a restart.
+          summary: A znode or client of {{ $labels.job }} is near a limit ({{ $labels.key }}).
+          action: '"sudo ostler status" on a server names it, with what is left and the remedy.'
+      - alert: OstlerCannotRestart
+        expr: ostler_next_start_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not start or rejoin after a restart."
+          action: Do not restart it. Correct the file or setting that "ostler status" names.
+      - alert: OstlerReloadFailed
+        # A damaged file also prevents the next start.
+        expr: ostler_reload_failures > 0 unless ostler_next_start_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused a changed file, and still uses its previous credentials."
+          action: Correct the file that "ostler status" names. The server tries again by itself.
+      - alert: OstlerSettingsDiffer
+        # A rolling restart of seven servers can wait ten minutes for each.
+        expr: max by (job) (ostler_differing_settings) > 0
+        for: 90m
+        labels: {severity: warning}
+        annotations:
+          summary: The servers of {{ $labels.job }} differ in settings or credentials that must agree.
+          action: '"ostler status" names the setting and the servers. Finish the change on all of them, or undo it.'
+
+      # Security.
+      - alert: OstlerCertificateEnds
+        # Both sides have the same labels, and so give one alert. Releases before 0.6.0 have only the second metric.
+        expr: min without (key) (ostler_limit_seconds_left{key=~"server_certificate|authority_certificate"}) or ostler_certificate_seconds_left < 604800
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of {{ $labels.instance }} or of its CA ends in {{ $value | humanizeDuration }}.
+          action: '"ostler status" names it. Renew it or rotate the CA, as in docs/manual/credentials.md. No restart is needed.'
+      - alert: OstlerOldPasswordInUse
+        # This is normal while a new password is rolled out.
+        expr: max by (job) (ostler_limits_approaching{key="old_password"}) > 0
+        for: 90m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients of {{ $labels.job }} are logged in with a password that has been replaced.
+          action: '"sudo ostler status" on a server lists them. Give them the new password, or end their sessions with "ostler session kill".'
       - alert: OstlerAuditLinesLost
         expr: increase(ostler_audit_lines_lost_total[15m]) > 0
         labels: {severity: warning}

@@ -15,7 +15,7 @@ SKIPPED: dict[tuple[str, ...], str] = {
     ("kubernetes",): "needs a cluster; compat/kubernetes follows the page",
     ("migration",): "needs ZooKeeper's data",
     ("live-migration",): "needs a ZooKeeper ensemble",
-    ("monitoring",): "needs Prometheus",
+    ("monitoring", "Health checks"): "needs Kubernetes",
     ("proxy",): "a service on the applications' hosts",
     ("clickhouse",): "configures an application",
     ("kafka",): "configures an application",

@@ -1,4 +1,4 @@
-"""steps.py PACKAGES DEBIAN_PACKAGES ROOM: follows the manual, within the namespaces of `suite.py`.
+"""steps.py PACKAGES DEBIAN_PACKAGES ROOM PYTHON_LIBRARIES PROMETHEUS: follows the manual, within the namespaces of `suite.py`.
 
 Every line of a page's block comes from the page. What a page says in prose, and the checks of the results, are written here. Each step
 goes on from what the one before has left.
@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import re
 import sys
+import textwrap
 import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import applications
+import credentials
+from credentials import CLIENT
 from inside import CONFIGURATION, DATA, PACKAGES  # type: ignore[import-not-found]
 from machines import PLAINTEXT_WARNING, Host, make_hosts
 from pages import Manual, fill
@@ -21,14 +25,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs" / "manual"
-CLIENT = "ostler-tls/clients/client"
 EXAMPLE_TIME = "2026-12-20T02:10Z"
 # The pages say to omit the client port of a server line if the ensemble accepts only TLS.
 ONLY_TLS = {";2181": ""}
 
 
 class Operator:
-    def __init__(self, made: Path, debian: Path, room: Path) -> None:
+    application: applications.Writer
+
+    def __init__(self, made: Path, debian: Path, room: Path, libraries: Path, prometheus: Path) -> None:
         self.manual = Manual(MANUAL)
         self.earlier_manual = Manual(made)
         self.blocks = self.manual.blocks
@@ -36,6 +41,7 @@ class Operator:
         self.first = self.servers[0]
         self.earlier, self.current = sorted((file.name for file in made.glob("*.deb")), key=numbers)
         self.workstation.run(f"dpkg-deb --fsys-tarfile {self.current} | tar -x -C / ./usr/bin/ostler")
+        applications.install(self.workstation, libraries, prometheus)
         self.workstation.user = "admin"
         self.store = ""
 
@@ -44,9 +50,14 @@ class Operator:
             host.run(self.blocks("deploy", "1. Install")[0].line("apt install"))
             host.wait_for("ostler status")
         self.form_ensemble(self.manual)
-        for command in ("top --count 1", "watches"):
-            self.first.run(f"ostler {command}")
+        self.first.run("ostler watches")
         assert PLAINTEXT_WARNING in self.workstation.attempt("ostler session list zk1:2181 --auth-file super.txt").stderr
+
+    def monitor(self) -> None:
+        status, activity = self.blocks("monitoring", "Health")
+        self.workstation.run(status.text())
+        self.first.run(fill(activity.text(), {"ostler top": "ostler top --count 1"}))
+        applications.scrape(self.workstation, self.blocks("monitoring", "Alerts and a dashboard")[0].text())
 
     def enable_tls(self) -> None:
         certificates, settings = self.blocks("security", "Enable TLS")
@@ -82,9 +93,8 @@ class Operator:
         self.first.run(self.blocks("acls", "Close the tree")[0].text())
         for command in ("create /open", "create /zookeeper/open", "create /zookeeper/quota/open", "set /hello x", "get /app"):
             self.workstation.refuses(f"{anonymous} {command}", "permission")
-        login, setting, commands = self.blocks("acls", "Log in")
-        self.workstation.run(f"umask 077; cat >{CLIENT}/jaas.conf <<'END'\n{login.text()}END")
-        self.workstation.run(f"cat >>{CLIENT}/client.properties <<'END'\n{setting.text()}END")
+        self.save_login()
+        commands = self.blocks("acls", "Log in")[2]
         assert "sasl: ann" in self.workstation.run(commands.line("whoami"))
         self.workstation.run(commands.line("/app/config"))
         self.workstation.refuses(commands.line("# fails"), "permission")
@@ -103,6 +113,13 @@ class Operator:
             self.workstation.refuses(f"echo >/dev/tcp/{host.name}/2181", "refused")
         self.workstation.run(f"curl -fsS -o /dev/null --cacert {CLIENT}/trust.pem --cert {CLIENT}/keys.pem https://zk1:8080/metrics")
         self.run_commands_from_the_workstation()
+
+    def monitor_over_https(self) -> None:
+        [configuration] = self.blocks("monitoring", "Alerts and a dashboard")
+        certificate, settings = self.blocks("monitoring", "Scrape over HTTPS")
+        self.workstation.refuses("curl -fsS http://zk1:8080/metrics", "400")
+        self.workstation.run(f"{certificate.text()}cp ostler-tls/clients/prometheus/*.pem .")
+        applications.scrape(self.workstation, configuration.text() + textwrap.indent(settings.text(), "    "))
 
     def add_zones(self) -> None:
         setting = self.blocks("zones", "Three zones")[1].text()
@@ -176,7 +193,7 @@ class Operator:
 
     def add_a_member(self) -> None:
         new = self.spare
-        self.workstation.run(fill(self.blocks("security", "Add and renew certificates")[0].text(), {"10.0.0.4": new.name}))
+        self.workstation.run(fill(self.blocks("security", "Add certificates")[0].text(), {"10.0.0.4": new.name}))
         new.run(self.blocks("deploy", "1. Install")[0].line("apt install"))
         self.copy_certificate(new, "zk4.example.com")
         self.first.run(f"for file in {CONFIGURATION} /etc/ostler/quorum-secret /etc/ostler/jaas.conf; do scp -p $file zk4:$file; done")
@@ -208,14 +225,28 @@ class Operator:
                 check_release(host, package)
             self.check_data("v1")
 
+    def deploy_a_secured_ensemble(self) -> None:
+        self.reinstall(self.manual)
+        workstation = self.workstation
+        workstation.run("rm -r ostler-tls super.txt")
+        workstation.run(self.blocks("secured", "1. Create the credentials")[0].text())
+        settings, super_user = self.blocks("secured", "2. Configure")
+        for name, block in (("jaas.conf", self.blocks("security", "Logins by SASL")[0]), ("zoo.cfg", settings)):
+            workstation.run(f"cat >ostler-etc/{name} <<'END'\n{block.text()}END")
+        workstation.run(super_user.text() + self.blocks("secured", "3. Start the servers")[0].text())
+        workstation.profile = self.blocks("security", "Run commands from another machine")[0].text()
+        self.check_health()
+        workstation.refuses("ostler shell ls /", "logged in")
+        self.save_login()
+        workstation.run(self.blocks("secured", "4. Verify")[0].text())
+        self.first.run(self.blocks("acls", "Close the tree")[0].text())
+        workstation.refuses("echo >/dev/tcp/zk1/2181", "refused")
+        workstation.refuses(f"curl -fsS --cacert {CLIENT}/trust.pem https://zk1:8080/metrics", "curl: ")
+        self.check_no_warning()
+
     def deploy_the_earlier_release(self) -> None:
         """On the same hosts, as that release's own page says."""
-        self.workstation.profile = ""
-        [install] = self.earlier_manual.blocks("deploy", "1. Install")
-        for host in self.servers:
-            host.run(f"dpkg --purge ostler; rm -rf {DATA} {CONFIGURATION.parent}")
-            host.run(install.line("apt install"))
-            host.wait_for("ostler status")
+        self.reinstall(self.earlier_manual)
         self.form_ensemble(self.earlier_manual)
 
     def upgrade(self) -> None:
@@ -230,6 +261,19 @@ class Operator:
             print(f"skipped: {', '.join(place)}: {reason}", file=sys.stderr)
             self.manual.skip(*place)
         assert not (unused := self.manual.unused()), f"run these lines in steps.py, or name them in skipped.py: {unused}"
+
+    def reinstall(self, manual: Manual) -> None:
+        self.workstation.profile = ""
+        [install] = manual.blocks("deploy", "1. Install")
+        for host in self.servers:
+            host.run(f"dpkg --purge ostler; rm -rf {DATA} {CONFIGURATION.parent}")
+            host.run(install.line("apt install"))
+            host.wait_for("ostler status")
+
+    def save_login(self) -> None:
+        login, setting, _ = self.blocks("acls", "Log in")
+        self.workstation.run(f"umask 077; cat >{CLIENT}/jaas.conf <<'END'\n{login.text()}END")
+        self.workstation.run(f"cat >>{CLIENT}/client.properties <<'END'\n{setting.text()}END")
 
     def form_ensemble(self, manual: Manual) -> None:
         super_user, settings, identity = manual.blocks("deploy", "2. Configure")
@@ -310,6 +354,14 @@ class Operator:
     def check_health(self) -> None:
         self.workstation.wait_for(self.status())
 
+    def check_no_warning(self) -> None:
+        """No server of a secured ensemble has one of the early warnings of monitoring.md."""
+        gauges = "^ostler_(limits_approaching|next_start_problems|reload_failures|differing_settings)"
+        for host in self.servers:
+            fetch = f"curl -fsS -o metrics --cacert {CLIENT}/trust.pem --cert {CLIENT}/keys.pem https://{host.name}:8080/metrics"
+            self.workstation.wait_for(f"{fetch}; grep -E '{gauges}' metrics >gauges; ! grep ' [1-9]' gauges")
+        self.check_health()
+
     def check_data(self, expected: str) -> None:
         """All servers are voters, and have the data with its ACLs."""
         self.check_health()
@@ -344,12 +396,14 @@ def check_release(host: Host, package: str) -> None:
 
 STEPS: list[Callable[[Operator], None]] = [
     Operator.deploy,
+    Operator.monitor,
     Operator.enable_tls,
     Operator.run_commands_from_the_workstation,
     Operator.add_logins,
     Operator.close_the_tree,
     Operator.require_a_login,
     Operator.close_the_plaintext_port,
+    Operator.monitor_over_https,
     Operator.add_zones,
     Operator.maintain,
     Operator.back_up,
@@ -360,6 +414,17 @@ STEPS: list[Callable[[Operator], None]] = [
     Operator.make_a_staging_copy,
     Operator.add_a_member,
     Operator.downgrade_and_upgrade_the_secured_ensemble,
+    Operator.deploy_a_secured_ensemble,
+    credentials.start_an_application,
+    credentials.rotate_a_sasl_password,
+    credentials.rotate_the_super_users_password,
+    credentials.renew_certificates,
+    credentials.respond_to_a_leaked_password,
+    credentials.respond_to_a_leaked_client_key,
+    credentials.respond_to_a_leaked_server_key,
+    credentials.rotate_a_leaked_ca,
+    credentials.rotate_the_quorum_secret,
+    credentials.no_session_or_write_is_lost,
     Operator.deploy_the_earlier_release,
     Operator.upgrade,
     Operator.go_back,
@@ -369,7 +434,7 @@ STEPS: list[Callable[[Operator], None]] = [
 
 def main() -> None:
     print(f"1..{len(STEPS)}", flush=True)
-    operator = Operator(*map(Path, sys.argv[1:4]))
+    operator = Operator(*map(Path, sys.argv[1:]))
     failed = ""
     for step in STEPS:
         if failed:

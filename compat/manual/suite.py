@@ -17,7 +17,7 @@ import upgrade  # type: ignore[import-not-found]
 if TYPE_CHECKING:
     from suites import Kit
 
-SUMMARY = "the manual's own commands on three hosts: deploy, secure, back up, restore, add a member, upgrade and downgrade"
+SUMMARY = "the manual's own commands on three hosts: deploy, secure, rotate keys, back up, restore, add a member, upgrade and downgrade"
 NEEDS_SERVER = False
 ONLY_BY_NAME = True
 
@@ -38,6 +38,7 @@ def prepare(kit: Kit) -> None:
     if missing := [package for package in ("curl", "openssh-client") if not toolchain.has_debian_package(package)]:
         toolchain.apt_get(*missing)
     toolchain.debian_packages(kit.work("debian"), "openssh-server", "libwrap0", "sudo")
+    applications(kit)
     made = kit.work("made")
     shutil.rmtree(made, ignore_errors=True)
     for program in (toolchain.ostler_binary(), upgrade.program(RELEASED)):
@@ -51,7 +52,13 @@ def run(kit: Kit) -> list[outcomes.Case]:
     room.mkdir(exist_ok=True)
     # Mounts, processes and ports of its own, which all end with it.
     apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    program = [sys.executable, "-B", kit.source / "steps.py", kit.work("made"), kit.work("debian"), room]
+    program = [sys.executable, "-B", kit.source / "steps.py", kit.work("made"), kit.work("debian"), room, *applications(kit)]
     environment = {**os.environ, "PYTHONPATH": str(toolchain.COMPAT / "packages")}
     cases: list[outcomes.Case] = outcomes.run_program([*apart, *program], environment, kit.log_file(), limit_s=3000, silence_s=900)
     return cases
+
+
+def applications(kit: Kit) -> tuple[Path, str]:
+    """Gets the libraries of `writer.py`, and Prometheus."""
+    [libraries] = toolchain.python_environment("manual/python", kit.source / "requirements.txt").glob("lib/*/site-packages")
+    return libraries, toolchain.debian_program("prometheus", "prometheus")

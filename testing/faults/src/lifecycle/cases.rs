@@ -44,6 +44,32 @@ pub const CASES: &[(&str, &str)] = &[
         "rolled-back-to-one",
         "with reconfig; form 1; save-disk 1; reconfig 1,2,3; roll-back 1; partition 1 for 4s; reboot 1",
     ),
+    ("renewal-by-other-ca", "with tls; form 1,2,3; renew 1,2,3 other-ca; reset-links; try upgrade-check 1"),
+    (
+        "renewal-without-client-auth",
+        "with tls; form 1,2,3; renew 1,2,3 no-client-auth; reset-links; try upgrade-check 2",
+    ),
+    (
+        "other-bad-renewals",
+        "with tls; form 1,2,3; renew 1 expired; renew 2 wrong-host; renew 3 other-trust; reset-links; \
+         try upgrade-check 1; try upgrade-check 2; try upgrade-check 3",
+    ),
+    ("misspelt-key-path", "with tls; form 1,2,3; damage 1 key-path; try upgrade-check 1"),
+    ("truncated-key", "with tls; form 1,2,3; damage 2 key; try upgrade-check 2"),
+    (
+        "cannot-start",
+        "with secret-file; form 1,2,3; damage 1 config; damage 2 myid; damage 3 no-secret; \
+         try upgrade-check 1; try upgrade-check 2; try upgrade-check 3",
+    ),
+    (
+        "cannot-rejoin",
+        "with secret-file; with tls; form 1,2,3; damage 1 secret; damage 2 ssl-quorum; \
+         try upgrade-check 1; try upgrade-check 2",
+    ),
+    ("large-packets", "form 1,2,3; settle; move-leader 1; filter large-packets; try upgrade-check 1"),
+    ("observer-behind-leader", "form 1,2,3,4o; settle; move-leader 1; filter observers; try upgrade-check 1"),
+    ("ca-rotation", "with tls; form 1,2,3; renew 1,2,3 good; rotate-ca 1; reset-links"),
+    ("rolling-changes", "form 1,2,3; roll setting; roll tls"),
 ];
 
 #[cfg(test)]

@@ -170,7 +170,8 @@ impl Worker {
 
     async fn create(&self, client: &Client, paths: &Paths) -> Reply<()> {
         let (element, invoked) = (format!("{}-{}", self.host, self.turns), self.timeline.now());
-        let reply = client.create(&format!("{}/{element}", paths.set), b"", CreateMode::Persistent).await;
+        let value = vec![0; self.ledger.lock().value_size];
+        let reply = client.create(&format!("{}/{element}", paths.set), &value, CreateMode::Persistent).await;
         if may_be_applied(&reply) {
             let returned = reply.is_ok().then(|| self.timeline.now());
             self.ledger.lock().record_create(self.era, self.host, element, invoked, returned);

@@ -41,7 +41,8 @@ impl Operator {
             place = place.replacen(&own, &original, 1).replace(&own, "0.0.0.0");
         }
         places.insert(id, place);
-        host.server.configure(&format!("quorumListenOnAllIPs=true\n{}", self.ensemble_file(&places)))?;
+        // It has the original's certificate and secret.
+        host.server.configure(&format!("quorumListenOnAllIPs=true\n{}", self.ensemble_file(id, &places)))?;
         self.site.host_mut(clone).is_damaged = true;
         self.cloned.extend(self.members.0[&id].then_some(id));
         self.start_copies(&[clone]).map(|()| true)
@@ -57,7 +58,7 @@ impl Operator {
         self.copy_to_spare(id)?;
         let Lab { hosts, places, .. } =
             self.lab_of(&self.members, |member| if member == id { spare(id) } else { member });
-        self.site.host(spare(id)).server.configure(&self.ensemble_file(&places))?;
+        self.site.host(spare(id)).server.configure(&self.ensemble_file(spare(id), &places))?;
         self.site.host_mut(spare(id)).is_damaged = false;
         self.site.start(&[spare(id)])?;
         self.require_members(*hosts.iter().min().expect("there are three voters"), &places)?;
@@ -162,7 +163,7 @@ impl Operator {
 
     fn start_lab(&mut self, lab: Lab) -> Result<()> {
         for &id in &lab.hosts {
-            self.site.host(id).server.configure(&self.ensemble_file(&lab.places))?;
+            self.site.host(id).server.configure(&self.ensemble_file(id, &lab.places))?;
             self.site.host_mut(id).is_damaged = !lab.may_refuse.is_empty();
         }
         self.site.links.iter().for_each(|links| _ = links.take_dials());

@@ -93,6 +93,11 @@ impl Host {
         self.ask("srvr").lines().any(is_leader_mode)
     }
 
+    /// Returns the path of a file beside its `zoo.cfg`.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.server.config().with_file_name(name)
+    }
+
     /// Returns the directory for a copy of its data.
     pub fn saved_directory(&self) -> PathBuf {
         self.server.data().with_file_name("saved")

@@ -34,6 +34,8 @@ pub struct Ledger {
     /// Hosts whose clients must start no turn, and those whose clients are in one.
     pub resting: Vec<u8>,
     pub busy: BTreeSet<u8>,
+    /// Bytes of data in each znode that the clients create.
+    pub value_size: usize,
     /// Znodes that were created on standalone servers, and that the operator has not discarded.
     pub standalone_writes: BTreeSet<String>,
     /// The invocation of the last acknowledged create, by host.

@@ -1,19 +1,17 @@
 //! Steps that write configuration files or change the members, as in `docs/manual/members.md`.
 
 use std::collections::BTreeMap;
-use std::fs::{self, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
+use super::credentials::{KEYS, SECRET, TRUST, new_secret};
 use super::members::Members;
 use super::operator::Operator;
 use super::site::{Site, TIMEOUT};
 use super::step::{Mistake, Release, Setup};
 use crate::Result;
-use crate::server::file;
 
 /// Snapshots are frequent, so that servers also catch up and restart from them.
 const SETTINGS: &str = "tickTime=1000\ninitLimit=20\nsyncLimit=10\nsnapCount=100\npreAllocSize=64\nmaxClientCnxns=0\n\
@@ -33,14 +31,10 @@ impl Operator {
         match setup {
             Setup::Reconfig => self.uses_reconfig = true,
             Setup::Scripts => self.site.install_scripts()?,
-            Setup::SecretFile => {
-                let path = self.site.dir.join("quorum-secret");
-                file(
-                    &path,
-                    fs::write(&path, format!("{:032x}{:032x}\n", fastrand::u128(..), fastrand::u128(..))),
-                )?;
-                file(&path, fs::set_permissions(&path, Permissions::from_mode(0o600)))?;
-                self.secret_setting = format!("quorum.secretFile={}\n", path.display());
+            Setup::SecretFile => self.site.distribute(SECRET, self.secret.insert(new_secret()))?,
+            Setup::Tls => {
+                self.create_stores()?;
+                self.settings.insert("sslQuorum", "true".into());
             }
         }
         Ok(())
@@ -114,7 +108,7 @@ impl Operator {
             Mistake::Missing => places.remove(&other),
             Mistake::Extra => places.insert(NO_SERVER, format!("{ip}:{unused}:{}", host.ports.standalone)),
         };
-        let text = self.ensemble_file(&places);
+        let text = self.ensemble_file(id, &places);
         self.site.host_mut(id).lines = None;
         self.site.restart(id, |site| site.host(id).server.configure(&text)).map(|()| true)
     }
@@ -212,13 +206,24 @@ impl Operator {
     fn file(&self, id: u8, members: &Members) -> String {
         match members.0.len() {
             1 if !self.uses_reconfig => standalone_file(self.site.host(id).server.address),
-            _ => self.ensemble_file(&self.places(members)),
+            _ => self.ensemble_file(id, &self.places(members)),
         }
     }
 
-    pub fn ensemble_file(&self, places: &BTreeMap<u8, String>) -> String {
-        let lines: String = places.iter().map(|(id, place)| format!("server.{id}={place}\n")).collect();
-        format!("{SETTINGS}{}reconfigEnabled={}\n{lines}", self.secret_setting, self.uses_reconfig)
+    pub fn ensemble_file(&self, host: u8, places: &BTreeMap<u8, String>) -> String {
+        let path = |name| self.site.host(host).path(name).display().to_string();
+        let mut settings = self.settings.clone();
+        if self.secret.is_some() {
+            settings.insert("quorum.secretFile", path(SECRET));
+        }
+        if self.authority.is_some() {
+            settings.insert("ssl.quorum.keyStore.location", path(KEYS));
+            settings.insert("ssl.quorum.trustStore.location", path(TRUST));
+        }
+        let settings = settings.iter().map(|(key, value)| format!("{key}={value}\n"));
+        let lines: String =
+            settings.chain(places.iter().map(|(id, place)| format!("server.{id}={place}\n"))).collect();
+        format!("{SETTINGS}reconfigEnabled={}\n{lines}", self.uses_reconfig)
     }
 
     pub fn places(&self, members: &Members) -> BTreeMap<u8, String> {

@@ -1,13 +1,14 @@
 //! The operator: carries out steps, and knows the intended members. Any step is valid after any other, so that plans can be
 //! shrunk. One that does not apply is skipped, and one that would endanger a majority first waits for the ensemble to settle.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::backup::Dispute;
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
 use super::copies::Lab;
+use super::defects::Defects;
 use super::members::{HOSTS, Members};
 use super::site::{Site, TIMEOUT};
 use super::step::{Release, Setup, Step, Victim};
@@ -28,8 +29,15 @@ pub struct Operator {
     pub has_settled: bool,
     /// The value of `reconfigEnabled` on all hosts.
     pub uses_reconfig: bool,
-    /// The line with `quorum.secretFile`, or nothing.
-    pub secret_setting: String,
+    /// Further settings of all hosts.
+    pub settings: BTreeMap<&'static str, String>,
+    /// The contents of `quorum.secretFile`, if it is set.
+    pub secret: Option<String>,
+    /// The name of the authority in use, once the hosts have certificates.
+    pub authority: Option<String>,
+    pub defects: Defects,
+    /// When a file of a running server was last replaced.
+    pub file_changed: Option<Instant>,
     pub lab: Option<Lab>,
     /// Voters that were cloned from the current cluster and membership.
     pub cloned: BTreeSet<u8>,
@@ -56,7 +64,11 @@ impl Operator {
             is_changing: true,
             has_settled: false,
             uses_reconfig: false,
-            secret_setting: String::new(),
+            settings: BTreeMap::new(),
+            secret: None,
+            authority: None,
+            defects: Defects::default(),
+            file_changed: None,
             lab: None,
             cloned: BTreeSet::new(),
             moved: None,
@@ -101,7 +113,10 @@ impl Operator {
             {
                 Some("takeovers and exports, which need --zookeeper")
             }
-            Step::Fault(_, Condition { fault: Fault::Link(_) | Fault::Outage, .. }) | Step::Partition(..)
+            Step::Fault(_, Condition { fault: Fault::Link(_) | Fault::Outage, .. })
+            | Step::Partition(..)
+            | Step::Filter(_)
+            | Step::ResetLinks
                 if !options.netns =>
             {
                 Some("link faults, which need --netns")
@@ -130,6 +145,9 @@ impl Operator {
 
     /// Returns whether the step applied.
     fn dispatch(&mut self, step: &Step) -> Result<bool> {
+        if !step.keeps_defects() {
+            self.repair()?;
+        }
         let suits_zookeeper =
             step.is_fault() || matches!(step, Step::TakeOver | Step::Restart(_) | Step::Settle);
         if !suits_zookeeper && !self.members.0.is_empty() {
@@ -161,6 +179,13 @@ impl Operator {
                 Ok(self.site.administer(&["leader", "move", &id.to_string()])?.is_some_and(|it| it.succeeded))
             }
             Step::Try(adviser, id) => self.try_stop(adviser, id),
+            Step::Damage(id, damage) => self.damage(id, damage),
+            Step::Renew(ref ids, renewal) => self.renew(ids, renewal),
+            Step::ResetLinks => self.reset_links(),
+            Step::Filter(filter) => self.filter(filter),
+            Step::Repair => self.repair(),
+            Step::Roll(change) => self.roll(change),
+            Step::RotateCa(id) => self.rotate_authority(id),
             Step::Backup => self.back_up(),
             Step::Rebuild { source, ref on, ref beside } => self.rebuild(source, on, beside),
             Step::SaveDisk(id) => self.save_disk(id),
@@ -200,7 +225,7 @@ impl Operator {
         match victim {
             Victim::Host(id) => vec![id],
             Victim::Leader => self.site.leader().into_iter().collect(),
-            Victim::All => self.site.all_hosts().map(|host| host.server.id).collect(),
+            Victim::All => self.site.all_ids(),
         }
     }
 

@@ -1,23 +1,35 @@
 //! Generates the plan of a seed. The plan does not depend on the options of the run.
 
+use clap::ValueEnum;
 use fastrand::Rng;
 
 use super::members::{HOSTS, Members, list, spare};
 use super::plan::Plan;
+use super::step::{Change, Damage, Renewal};
+use crate::plans::plan::name;
 
 const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
+/// From this seed on, the first ten of every forty are about files and certificates.
+const FIRST_MAINTENANCE_SEED: u64 = 200;
 
 pub fn plan(seed: u64) -> Plan {
     let mut generator =
         Generator { rng: Rng::with_seed(seed), steps: Vec::new(), members: Members::default() };
     // Short plans are more frequent, because they cover more beginnings in the same time.
     let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
-    generator.begin();
+    let is_maintenance = seed >= FIRST_MAINTENANCE_SEED && seed % 40 < 10;
+    if is_maintenance {
+        generator.begin_maintenance();
+    } else {
+        generator.begin();
+    }
     // In quarters. The other episodes need some seeds of their own, because those with copies have many steps.
     let share_of_copies = generator.pick([0, 2, 3, 3]);
     let length = length.max(generator.steps.len() + 1);
     while generator.steps.len() < length {
-        if generator.rng.u8(..4) < share_of_copies {
+        if is_maintenance && generator.rng.u8(..5) > 0 {
+            generator.maintenance_episode();
+        } else if generator.rng.u8(..4) < share_of_copies {
             generator.copy_episode();
         } else {
             generator.episode();
@@ -83,6 +95,56 @@ impl Generator {
                 self.push("take-over");
             }
             _ => self.push(form),
+        }
+    }
+
+    fn begin_maintenance(&mut self) {
+        let members = self.pick(["1,2,3", "1,2,3,4o", "1,2,3,4o", "1,2,3,4,5"]);
+        self.members = members.parse().expect("the members are valid");
+        for (setup, in_eight) in [("tls", 7), ("secret-file", 5), ("reconfig", 3), ("scripts", 2)] {
+            if self.rng.u8(..8) < in_eight {
+                self.push(format!("with {setup}"));
+            }
+        }
+        self.push(format!("form {members}"));
+    }
+
+    /// Adds a planned change, or a defect with questions to `upgrade-check`.
+    fn maintenance_episode(&mut self) {
+        let ids = self.shuffled(self.members.ids());
+        let mut one = ids[0];
+        match self.rng.u8(..12) {
+            0..=3 => {
+                let damage = self.pick(Damage::value_variants());
+                self.push(format!("damage {one} {}", name(damage)));
+            }
+            4..=6 => {
+                let on = &ids[..self.pick([1, 2, ids.len()])];
+                let renewal = self.pick(Renewal::value_variants());
+                self.push(format!("renew {} {}", list(on), name(renewal)));
+                self.push("reset-links");
+            }
+            7 | 8 => {
+                one = self.pick(self.members.voters());
+                let cuts_observers = ids.len() > self.members.voters().len() && self.rng.bool();
+                self.push(format!("move-leader {one}"));
+                self.push(if cuts_observers { "filter observers" } else { "filter large-packets" });
+            }
+            9 => {
+                self.push(format!("rotate-ca {one}"));
+                return self.push("reset-links");
+            }
+            _ => {
+                let change = self.pick(Change::value_variants());
+                return self.push(format!("roll {}", name(change)));
+            }
+        }
+        self.push(format!("try upgrade-check {one}"));
+        if self.rng.bool() {
+            self.push(format!("try upgrade-check {}", ids[1]));
+        }
+        if self.rng.u8(..4) > 0 {
+            self.push("repair");
         }
     }
 
@@ -334,7 +396,7 @@ mod tests {
     #[test]
     fn seeds_give_repeatable_plans_with_every_kind_of_step() {
         let mut kinds = BTreeSet::new();
-        for seed in 0..200 {
+        for seed in 0..400 {
             let steps = plan(seed);
             assert!(STEPS.contains(&steps.steps().len()), "{steps}");
             assert_eq!(steps.to_string(), plan(seed).to_string());
@@ -342,6 +404,6 @@ mod tests {
                 steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
             );
         }
-        assert_eq!(kinds.len(), 35, "{kinds:?}");
+        assert_eq!(kinds.len(), 42, "{kinds:?}");
     }
 }

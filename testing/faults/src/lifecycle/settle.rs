@@ -24,7 +24,7 @@ const EDIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds a cycle of remedies that do not work.
 const MAX_REMEDIES: u32 = 8;
 /// Words of the servers' messages.
-const DRAINED: &str = "it is drained";
+pub const DRAINED: &str = "it is drained";
 const OTHER_CLUSTER: &str = "another cluster";
 const DISCARD: &str = "out of dataDir";
 const LINES_FILE: &str = "ostler-server-lines";

@@ -110,6 +110,10 @@ impl Site {
         self.hosts.iter().chain(&self.spares)
     }
 
+    pub fn all_ids(&self) -> Vec<u8> {
+        self.all_hosts().map(|host| host.server.id).collect()
+    }
+
     /// Returns the ids of the production hosts that meet a condition.
     pub fn select(&self, condition: impl Fn(&Host) -> bool) -> Vec<u8> {
         self.hosts.iter().filter(|host| condition(host)).map(|host| host.server.id).collect()

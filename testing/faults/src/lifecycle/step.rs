@@ -50,6 +50,18 @@ pub enum Step {
     MoveLeader(u8),
     /// Asks whether a server can be stopped, and stops it if so.
     Try(Adviser, u8),
+    /// Damages a file of a running server.
+    Damage(u8, Damage),
+    /// Replaces a store of running servers.
+    Renew(Vec<u8>, Renewal),
+    ResetLinks,
+    Filter(Filter),
+    /// Undoes damage, bad renewals and filters.
+    Repair,
+    /// Makes a change in rolling restarts.
+    Roll(Change),
+    /// Replaces the authority, and restarts this server in each phase.
+    RotateCa(u8),
     Backup,
     /// Makes a new cluster on each host in `on`. Those in `beside` keep running, and the other members are emptied.
     Rebuild {
@@ -99,6 +111,53 @@ pub enum Setup {
     SecretFile,
     /// `zkServer.sh` starts the servers, with a setting in `SERVER_JVMFLAGS`.
     Scripts,
+    /// `sslQuorum=true`, with a certificate for each host.
+    Tls,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Damage {
+    /// `zoo.cfg` has an invalid value.
+    Config,
+    /// The path of the key store is misspelt.
+    KeyPath,
+    /// The key store is truncated.
+    Key,
+    /// `myid` has the id of another host.
+    Myid,
+    /// The secret differs from that of the other hosts.
+    Secret,
+    NoSecret,
+    /// `sslQuorum` is switched without `portUnification`.
+    SslQuorum,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Renewal {
+    Good,
+    OtherCa,
+    NoClientAuth,
+    WrongHost,
+    Expired,
+    /// The trust store lacks the authority in use.
+    OtherTrust,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Filter {
+    /// The links between followers drop large packets.
+    LargePackets,
+    /// Observers reach only the leader.
+    Observers,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Change {
+    /// A new `maxSessionTimeout`.
+    Setting,
+    /// TLS between the servers is switched on or off.
+    Tls,
+    Secret,
 }
 
 /// The command that makes a new cluster.
@@ -149,6 +208,19 @@ impl Step {
         matches!(self, Step::Install(_) | Step::With(_) | Step::Standalone { .. })
     }
 
+    /// Whether the step may run without a repair before it.
+    pub fn keeps_defects(&self) -> bool {
+        matches!(
+            self,
+            Step::Damage(..)
+                | Step::Renew(..)
+                | Step::ResetLinks
+                | Step::Filter(_)
+                | Step::Repair
+                | Step::Try(Adviser::UpgradeCheck, _)
+        )
+    }
+
     pub fn needs_spares(&self) -> bool {
         matches!(self, Step::Clone { .. } | Step::Lab { .. } | Step::Move(_) | Step::Reuse(_))
     }
@@ -187,6 +259,13 @@ impl FromStr for Step {
             }
             ["move-leader", id] => Step::MoveLeader(host(id)?),
             ["try", adviser, id] => Step::Try(Adviser::from_str(adviser, false)?, host(id)?),
+            ["damage", id, damage] => Step::Damage(host(id)?, Damage::from_str(damage, false)?),
+            ["renew", on, renewal] => Step::Renew(hosts(on)?, Renewal::from_str(renewal, false)?),
+            ["reset-links"] => Step::ResetLinks,
+            ["filter", filter] => Step::Filter(Filter::from_str(filter, false)?),
+            ["repair"] => Step::Repair,
+            ["roll", change] => Step::Roll(Change::from_str(change, false)?),
+            ["rotate-ca", id] => Step::RotateCa(host(id)?),
             ["backup"] => Step::Backup,
             [source @ ("restore" | "recover"), on] => {
                 Step::Rebuild { source: Source::from_str(source, false)?, on: hosts(on)?, beside: Vec::new() }
@@ -261,6 +340,13 @@ impl fmt::Display for Step {
             Step::Reinstall { host, is_written } => write!(f, "reinstall {host}{}", written(is_written)),
             Step::MoveLeader(host) => write!(f, "move-leader {host}"),
             Step::Try(adviser, host) => write!(f, "try {} {host}", name(adviser)),
+            Step::Damage(host, damage) => write!(f, "damage {host} {}", name(damage)),
+            Step::Renew(on, renewal) => write!(f, "renew {} {}", list(on), name(renewal)),
+            Step::ResetLinks => f.write_str("reset-links"),
+            Step::Filter(filter) => write!(f, "filter {}", name(filter)),
+            Step::Repair => f.write_str("repair"),
+            Step::Roll(change) => write!(f, "roll {}", name(change)),
+            Step::RotateCa(host) => write!(f, "rotate-ca {host}"),
             Step::Backup => f.write_str("backup"),
             Step::Rebuild { source, on, beside } if beside.is_empty() => {
                 write!(f, "{} {}", name(source), list(on))

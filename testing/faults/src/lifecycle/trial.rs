@@ -80,6 +80,7 @@ impl Trial {
     fn perform(&self, operator: &mut Operator) -> Result<()> {
         let clients = Clients::start(&operator.site);
         self.plan.steps().iter().try_for_each(|step| operator.perform(step))?;
+        operator.repair()?;
         operator.site.await_end_of_faults()?;
         operator.remove_copies()?;
         // A wrong file must not have changed the members either.

@@ -34,6 +34,8 @@ const COMPARED: [&str; 20] = [
     "ssl.clientHostnameVerification",
 ];
 
+const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
+
 /// The settings of one server. One that it lacks, such as a TLS setting without TLS, is not compared.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Settings {
@@ -68,7 +70,7 @@ pub(super) fn secrets_of(auth: &AuthSettings) -> [(&'static str, Vec<u8>); 4] {
     let set = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join("\n").into_bytes();
     let sasl = auth.sasl.as_ref();
     [
-        ("DigestAuthenticationProvider.superDigest", set(auth.super_digests.clone())),
+        (SUPER_DIGEST, set(auth.super_digests.clone())),
         (
             "ostler.admins",
             set(auth.admins.iter().map(|entry| format!("{}:{}", entry.id.scheme, entry.id.id)).collect()),
@@ -93,6 +95,8 @@ pub(super) fn differences(all: &BTreeMap<i64, Settings>) -> Vec<Note> {
             by_name.entry(name).or_default().entry(value).or_default().push(id);
         }
     }
+    // Each server may have its own super user, as with the Helm chart.
+    by_name.retain(|name, groups| *name != SUPER_DIGEST || groups.len() < all.len());
     let mut by_groups: BTreeMap<BTreeSet<Vec<i64>>, Vec<String>> = BTreeMap::new();
     for (name, groups) in by_name.into_iter().filter(|(_, groups)| groups.len() > 1) {
         by_groups.entry(groups.into_values().collect()).or_default().push(name.clone());
@@ -141,5 +145,16 @@ mod tests {
     #[test]
     fn the_compared_settings_exist() {
         assert!(COMPARED.iter().all(|name| ostler_config::find(name).is_some()));
+    }
+
+    #[test]
+    fn the_super_user_may_differ_on_all_servers_but_not_on_one() {
+        for (digests, notes) in [(["a", "b", "c"], 0), (["a", "a", "c"], 1)] {
+            let all = digests.map(|digest| {
+                serde_json::from_value(json!({"values": {}, "digests": {"": {SUPER_DIGEST: digest}}}))
+                    .unwrap()
+            });
+            assert_eq!(differences(&(1..).zip(all).collect()).len(), notes);
+        }
     }
 }

@@ -37,8 +37,8 @@ impl Drop for Shell {
 fn explanations(ensemble: &Ensemble) -> String {
     let server = ensemble.address(1).to_string();
     let session = |words: &[&str]| succeeded(run(&[&["session"], words, &["--server", &server]].concat()));
-    let list = session(&["list"]) + &session(&["list", "--closed"]);
-    list.split_whitespace()
+    session(&["list", "--closed"])
+        .split_whitespace()
         .filter(|word| word.starts_with("0x"))
         .map(|id| session(&["explain", id]))
         .collect()

@@ -11,6 +11,8 @@ use crate::upgrade_check::{check, reasons};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 const MEMBERS: [(u8, &str); 3] = [(1, "participant"), (2, "participant"), (3, "participant")];
+const METRICS_PORT: &str = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
+    metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort";
 const RELOAD_FAILED: &str = "it keeps its old key and trust stores";
 
 fn keys(authority: &Authority, host: &str) -> String {
@@ -95,6 +97,13 @@ fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
     for (members, lines, reason) in [
         (3, "ostler.admins=ann:secret".to_owned(), "ostler.admins: expected"),
         (1, String::new(), "no other member"),
+        (
+            1,
+            [2, 3].map(|id| format!("server.{}\n", ensemble.moved_member(id))).concat(),
+            "at other addresses",
+        ),
+        (3, format!("{METRICS_PORT}={}", ensemble.address(1).port()), "port"),
+        (3, format!("{METRICS_PORT}={}", ensemble.address(2).port()), "in use"),
         (3, format!("dataLogDir={}", ensemble.server_dir(1).display()), "its current data"),
         (3, "audit.enable=true\nostler.audit.file=/tmp".to_owned(), "is a directory"),
     ] {
@@ -102,6 +111,9 @@ fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
         assert_refused(&ensemble, 1, reason);
     }
     ensemble.configure(1, &MEMBERS, "");
+    let renamed = fs::read_to_string(&file).unwrap().replace("=127.0.0.1:", "=localhost:");
+    fs::write(&file, renamed).unwrap();
+    ensemble.wait_for_report(1, "could not start again", false);
     fs::write(ensemble.data_dir(1).join("myid"), "2").unwrap();
     assert_refused(&ensemble, 1, "its myid is now 2");
 

@@ -1,13 +1,19 @@
 //! Checks the identity, the directories and the ports that the next start would use.
 
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::num::NonZeroU32;
 use std::path::Path;
 
 use ostler_config::{ListenAddress, ServerConfig};
 use ostler_datadir::autocreate;
 use ostler_datadir::recovery::{RecoveryError, directories};
+use ostler_engine::identity::{leads_to, share_address};
 use ostler_platform::listen::{self, PortUse};
 use ostler_storage::{RealDisk, stored_identity};
+use ostler_tree::ServerLines;
+use ostler_types::ServerId;
+use ostler_types::member::ServerSpec;
 use rustix::fs::Access;
 
 use crate::handle::ServerHandle;
@@ -22,13 +28,31 @@ pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Re
             Err(format!("its myid is now {}; write {own} into that file", ensemble.server_id))
         }
         Some(ensemble)
-            if ensemble.servers.len() == 1
-                && server.config.ensemble.as_ref().is_some_and(|it| it.servers.len() > 1) =>
+            if server.config.ensemble.as_ref().is_some_and(|it| it.servers == ensemble.servers) =>
         {
-            Err("its server lines name no other member; restore them".to_owned())
+            Ok(())
         }
-        Some(_) => Ok(()),
+        Some(ensemble) => check_lines(own, ensemble.servers.clone(), &server.state.membership().lines()),
     }
+}
+
+/// A server whose lines do not lead to its members contacts only those lines. Another name of the same host still reaches a member.
+fn check_lines(own: ServerId, mut file: ServerLines, members: &ServerLines) -> Result<(), String> {
+    let sockets = |line: &ServerSpec| -> BTreeSet<SocketAddr> {
+        line.addresses.iter().flat_map(|it| (&*it.host, it.quorum_port).to_socket_addrs()).flatten().collect()
+    };
+    for (id, member) in members {
+        if let Some(line) = file
+            .get_mut(id)
+            .filter(|line| !share_address(line, member) && !sockets(line).is_disjoint(&sockets(member)))
+        {
+            line.clone_from(member);
+        }
+    }
+    if leads_to(own, &file, members) {
+        return Ok(());
+    }
+    Err("its server lines name no other member, or most members at other addresses; correct them".to_owned())
 }
 
 pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ostler_tls::Authority;
 
+use crate::approaching_limits::HTTP;
 use crate::ensemble::Ensemble;
 use crate::server::{run, text};
 use crate::upgrade_check::{check, reasons};
@@ -122,4 +123,25 @@ fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
         restart_when_allowed(&mut ensemble, id);
         ensemble.wait_for_report(1, "the members differ in jute.maxbuffer", id < 3);
     }
+}
+
+#[test]
+fn a_damaged_store_of_https_is_reported() {
+    let (authority, mut ensemble) = (Authority::new("CA", YEAR).unwrap(), Ensemble::new(1));
+    let settings = format!(
+        "{HTTP}\nadmin.portUnification=true\nssl.quorum.keyStore.location={0}/keys\nssl.quorum.trustStore.location={0}/trust",
+        ensemble.server_dir(1).display()
+    );
+    ensemble.configure(1, &MEMBERS[..1], &settings);
+    write(&ensemble, 1, "keys", &keys(&authority, "127.0.0.1"));
+    write(&ensemble, 1, "trust", &authority.trust_pem());
+    ensemble.start(1);
+    ensemble.wait_for_mode(1, &["standalone", "leader"]);
+    write(&ensemble, 1, "keys", "");
+    ensemble.wait_for_report(1, "HTTPS would be disabled", true);
+    let printed = run(&["serve", ensemble.config_file(1).to_str().unwrap(), "--print-config"]);
+    assert!(
+        printed.status.success() && text(&printed.stderr).contains("HTTPS would be disabled"),
+        "{printed:?}"
+    );
 }

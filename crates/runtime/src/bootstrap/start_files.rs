@@ -61,7 +61,16 @@ impl StartFiles {
         Ok(Some(files))
     }
 
-    /// Like [`load`](Self::load), for `--print-config`. Returns a warning if a file is not checked.
+    /// Returns the reason why the server would start without its HTTPS.
+    pub fn https_failure(config: &ServerConfig) -> Option<String> {
+        let settings = &config.admin.as_ref()?.tls.as_ref()?.settings;
+        if settings.files().iter().any(|path| is_pipe(path)) {
+            return None;
+        }
+        KeySet::read(Audience::Https, settings).err().map(|error| format!("HTTPS would be disabled: {error}"))
+    }
+
+    /// Like [`load`](Self::load), for `--print-config`. Returns a warning if a file is not checked, or does not prevent the start.
     pub fn check(config: &ServerConfig) -> Result<Option<String>, String> {
         let failure =
             |path: &PathBuf| if is_pipe(path) { None } else { Some(std::fs::File::open(path).err()?.kind()) };
@@ -77,12 +86,14 @@ impl StartFiles {
         let mut config = config.clone();
         let missing = config.auth.sasl.take_if(|sasl| failure(&sasl.jaas_file) == Some(ErrorKind::NotFound));
         StartFiles::load(&config)?;
-        Ok(missing.map(|sasl| {
-            format!(
-                "ostler.jaasFile names {}, which does not exist; the server cannot start without it",
-                sasl.jaas_file.display()
-            )
-        }))
+        Ok(missing
+            .map(|sasl| {
+                format!(
+                    "ostler.jaasFile names {}, which does not exist; the server cannot start without it",
+                    sasl.jaas_file.display()
+                )
+            })
+            .or_else(|| StartFiles::https_failure(&config)))
     }
 }
 

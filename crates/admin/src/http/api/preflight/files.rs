@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use ostler_config::{ServerConfig, read_file};
 use ostler_platform::file_watch::FileWatch;
-use ostler_platform::tls::{Audience, Certificates, KeySet};
-use ostler_runtime::bootstrap::start_files::{StartFiles, is_pipe};
+use ostler_platform::tls::{Audience, Certificates};
+use ostler_runtime::bootstrap::start_files::StartFiles;
 
 use super::credentials;
 use crate::http::Context;
@@ -50,13 +50,9 @@ impl Files {
         paths.extend(https.iter().flat_map(|tls| tls.settings.files()));
         if self.credentials_watch.has_changed(&paths) || has_new_config {
             self.kept_passwords = credentials::reload(context, &self.config);
-            self.loaded = StartFiles::load(&self.config);
-            if let Some(tls) =
-                https.filter(|_| self.loaded.is_ok() && !paths.iter().any(|path| is_pipe(path)))
-                && let Err(error) = KeySet::read(Audience::Https, &tls.settings)
-            {
-                self.loaded = Err(format!("HTTPS would be disabled: {error}"));
-            }
+            let https_failure = https.and_then(|_| StartFiles::https_failure(&self.config));
+            self.loaded =
+                StartFiles::load(&self.config).and_then(|loaded| https_failure.map_or(Ok(loaded), Err));
         }
     }
 

@@ -17,7 +17,7 @@ const MAX_PAUSES: usize = 32;
 /// Repetitions count as retries if pauses of random length would be the shortest in at most one of this many drills.
 const MIN_ODDS: usize = 200;
 
-/// What the application does after an increment has lost its reply.
+/// The number of times that an increment with a lost reply takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counting {
     /// Another lost reply may decide it.

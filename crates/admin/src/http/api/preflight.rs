@@ -116,9 +116,7 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
         let current = server.metrics.certificates().get(audience)?.current();
         audience.regression(&next.as_ref()?.stores, &current.stores, &peers::own_hosts(server))
     };
-    let refusal =
-        round.conflict().or_else(|| regression(Audience::Servers, servers).filter(|_| !round.is_complete));
-    let problem = match refusal {
+    let problem = match round.conflict(|| regression(Audience::Servers, servers)) {
         Some(cause) => Some(note(Kind::NextStart, "it could not rejoin after a restart", &cause)),
         None => regression(Audience::Clients, clients)
             .map(|cause| note(Kind::NextStart, "it might not serve after a restart", &cause)),

@@ -78,7 +78,7 @@ impl Party {
         Party { stores: Some(stores.clone()), ..self.clone() }
     }
 
-    /// Returns a digest of `value` under each secret. It tells nothing to whoever has none of them.
+    /// Returns the MAC of `value` under each secret, so that guessing the value requires a secret.
     pub(super) fn digests(&self, value: &[u8]) -> Vec<String> {
         let macs = self.secrets.authenticate(&[b"ostler comparison\0", value].concat());
         macs.iter().map(|mac| BASE64.encode(&mac[..12])).collect()

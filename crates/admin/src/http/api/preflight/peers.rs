@@ -65,7 +65,7 @@ pub(super) struct Round {
     answers: BTreeMap<i64, Answer>,
     pub(super) unreachable: Vec<i64>,
     /// Whether all other members have answered. Releases before 0.6.0 cannot.
-    pub(super) is_complete: bool,
+    is_complete: bool,
     /// The refusal that is assumed for a linked member without an answer.
     assumed: Option<String>,
 }
@@ -111,9 +111,10 @@ impl Round {
         round
     }
 
-    /// Returns the first reason why a link would fail now.
-    pub(super) fn conflict(&self) -> Option<String> {
-        self.answers.values().find_map(|answer| answer.current.refusal.clone()).or(self.assumed.clone())
+    /// Returns the first reason why a link would fail now. If a member has not answered, a `regression` of the stores counts too.
+    pub(super) fn conflict(&self, regression: impl FnOnce() -> Option<String>) -> Option<String> {
+        let refusal = self.answers.values().find_map(|answer| answer.current.refusal.clone());
+        refusal.or(self.assumed.clone()).or_else(|| if self.is_complete { None } else { regression() })
     }
 
     /// Returns the settings of this server and of those that have answered.
@@ -144,9 +145,7 @@ pub(super) fn refusal(context: &Context, new: &Stores, old: &Stores) -> Option<S
             .answers
             .retain(|id, _| before.answers.get(id).is_none_or(|answer| answer.current.refusal.is_none()));
     }
-    round
-        .conflict()
-        .or_else(|| Audience::Servers.regression(new, old, &own_hosts(server)).filter(|_| !round.is_complete))
+    round.conflict(|| Audience::Servers.regression(new, old, &own_hosts(server)))
 }
 
 pub(super) fn own_hosts(server: &ServerHandle) -> Vec<String> {

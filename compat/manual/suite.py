@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "released"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "packages"))
 
 import outcomes
 import toolchain
 import upgrade  # type: ignore[import-not-found]
+from copies import APART, require_copies  # type: ignore[import-not-found]
 
 if TYPE_CHECKING:
     from suites import Kit
@@ -27,12 +29,7 @@ RELEASED = "6e172285"
 
 def prepare(kit: Kit) -> None:
     """Makes the packages of both releases, and gets the earlier release's manual and the hosts' tools."""
-    if kit.server_kind != "ostler":
-        raise toolchain.Unavailable("it is about the manual of Ostler")
-    if os.geteuid() != 0 or not all(shutil.which(name) for name in ("dpkg", "apt-get", "unshare")):
-        raise toolchain.Unavailable("packages are installed only by root, and here on a Debian")
-    if not toolchain.has_namespaces():
-        raise toolchain.Unavailable("no namespaces here")
+    require_copies(kit)
     for name in ("ip", "openssl"):
         toolchain.tool(name)
     if missing := [package for package in ("curl", "openssh-client") if not toolchain.has_debian_package(package)]:
@@ -50,11 +47,9 @@ def run(kit: Kit) -> list[outcomes.Case]:
     """Runs the steps."""
     room = kit.work("room")
     room.mkdir(exist_ok=True)
-    # Mounts, processes and ports of its own, which all end with it.
-    apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     program = [sys.executable, "-B", kit.source / "steps.py", kit.work("made"), kit.work("debian"), room, *applications(kit)]
     environment = {**os.environ, "PYTHONPATH": str(toolchain.COMPAT / "packages")}
-    cases: list[outcomes.Case] = outcomes.run_program([*apart, *program], environment, kit.log_file(), limit_s=3000, silence_s=900)
+    cases: list[outcomes.Case] = outcomes.run_program([*APART, *program], environment, kit.log_file(), limit_s=3000, silence_s=900)
     return cases
 
 

@@ -239,6 +239,7 @@ pub struct Frontend {
     lease_checks: session::leases::LeaseChecks,
 
     long_replies: read::long_reply::LongReplies,
+    lists: read::list_cache::ListCache,
 
     /// All events up to this zxid are in the outputs of their connections.
     published: Zxid,
@@ -265,6 +266,7 @@ impl Frontend {
     ) -> Self {
         Frontend {
             id,
+            lists: read::list_cache::ListCache::new(&settings),
             settings,
             state: Arc::new(crate::shared::turnstile::Reader::new(state, inbox.turnstile.clone())),
             inbox,
@@ -377,6 +379,7 @@ impl Frontend {
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
+            self.lists.drop_idle(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder, now);
             waiting.extend(self.flow.paused());
             let recorder = &*self.settings.recorder;

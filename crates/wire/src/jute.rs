@@ -298,6 +298,10 @@ impl<'o> Writer<'o> {
         self.out.len()
     }
 
+    pub(crate) fn written(&self) -> &[u8] {
+        self.out
+    }
+
     #[inline]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);

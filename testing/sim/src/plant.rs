@@ -219,6 +219,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::PingOvertakes), Promise::Fifo, Scenario::Chaos),
     bug(Plant::Inside(Planted::ElectionShortensTimeout), Promise::Expiry, Scenario::LateClients),
     bug(Plant::Inside(Planted::LateRequestAnswered), Promise::Timeout, Scenario::LateClients),
+    bug(Plant::Inside(Planted::StaleList), Promise::View, Scenario::Calm),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.

@@ -44,7 +44,8 @@ impl Frontend {
             keeper: _,
             proxies: _,
             history_budget,
-            // These two have limits of their own.
+            // These three have limits of their own.
+            lists: _,
             path_sampler: _,
             buffer_pool: _,
             // Emptied before each flush.

@@ -10,6 +10,7 @@
 
 mod cursor;
 mod ephemerals;
+pub(super) mod list_cache;
 pub(super) mod long_reply;
 mod outline;
 mod pipelined_reads;
@@ -233,7 +234,8 @@ impl Frontend {
         }
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
-        let result = cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), bytes);
+        let result =
+            cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             self.note_denied(cx.id, request, cursor.denied, cx.now);

@@ -165,7 +165,7 @@ fn every_kind_of_long_list_succeeds_despite_concurrent_changes() {
     let plain = (OpCode::GetChildren2.code(), body("/p", &[0]));
     for read in [plain, names("/p"), (500, body("/p", &[0, 1])), with_data("/p"), below("/p")] {
         let mut server = Server::crowded(100);
-        let before = server.call(&read);
+        let before = Server::crowded(100).call(&read);
         let id = server.ask(&read);
         let write = |server: &mut Server, turn: usize| {
             if turn > 0 {
@@ -175,6 +175,26 @@ fn every_kind_of_long_list_succeeds_despite_concurrent_changes() {
             }
         };
         assert_eq!(server.wait(id, write), before, "{read:?}");
+    }
+}
+
+#[test]
+fn a_list_is_encoded_again_only_when_its_children_change() {
+    let paths = ["/p", "/p/a", "/p/b"];
+    let anew = [delete("/p/a"), delete("/p/b"), delete("/p"), create("/p"), create("/p/x"), create("/p/y")];
+    for (change, is_cached) in [
+        (vec![set("/p"), set("/p/a"), create("/p/a/deep")], true),
+        (vec![create("/p/c"), delete("/missing")], true),
+        (vec![delete("/p/a"), create("/p/c")], false),
+        (anew.to_vec(), false),
+    ] {
+        let (mut server, mut control) = (Server::with(&paths), Server::with(&paths));
+        server.call(&names("/p"));
+        let [(err, shown, turns), expected] = [&mut server, &mut control].map(|server| {
+            server.write(Operation::Multi(change.clone()));
+            server.call(&names("/p"))
+        });
+        assert_eq!((err, shown, turns == 0), (0, expected.1, is_cached), "{change:?}");
     }
 }
 
@@ -199,7 +219,6 @@ fn a_large_subtree_is_counted_in_steps_and_in_one_state() {
 
 #[test]
 fn other_clients_are_served_during_every_kind_of_long_list() {
-    let mut server = Server::crowded(200);
     let plain = |op: OpCode| (op.code(), body("/p", &[0]));
     // Without a Stat and with one.
     let (name_bytes, stat_bytes) = (4 + 200 * 4 + 10 + 90 * 2 + 100 * 3, 68);
@@ -211,7 +230,7 @@ fn other_clients_are_served_during_every_kind_of_long_list() {
         ((500, body("/p", &[0, 2])), 3, 4 + stat_bytes),
         (below("/p"), 200, name_bytes + 200 * "/p/".len()),
     ] {
-        let (err, shown, turns) = server.call(&read);
+        let (err, shown, turns) = Server::crowded(200).call(&read);
         assert_eq!((err, shown.len()), (0, bytes), "{read:?}");
         assert!(turns >= least_turns, "{read:?} in {turns} turns");
     }

@@ -56,6 +56,11 @@ impl<'o> ReadsWriter<'o> {
         self.writer.len()
     }
 
+    /// The bytes from an earlier [position](Self::position) on.
+    pub fn since(&self, position: usize) -> &[u8] {
+        &self.writer.written()[position..]
+    }
+
     /// Begins the result of a read that has succeeded.
     #[inline]
     pub fn begin(&mut self, read: &Read<'_>) {

@@ -161,6 +161,8 @@ pub enum Planted {
     ElectionShortensTimeout,
     /// A request is answered although the expiry of its session may be in the log.
     LateRequestAnswered,
+    /// A cached list is used for as long as the number of children is the same.
+    StaleList,
 }
 
 /// A set of bugs in the product's code.

@@ -78,6 +78,7 @@ impl Frontend {
             }
             Published::StateReplaced => {
                 self.watched_changes = Default::default();
+                self.lists.invalidate();
                 self.close_read_only(ConnectionEnd::SnapshotInstalled);
             }
             Published::SessionMoved { session, generation } => {

@@ -11,6 +11,7 @@ use ostler_wire::keeper::{
 use ostler_wire::{Limits, OpCode, Request};
 
 use super::ephemerals::EphemeralList;
+use super::list_cache::{ListCache, Lookup, Position};
 use super::outline::Query;
 use super::source::{Source, Target};
 use crate::frontend::extensions::keeper::znodes;
@@ -22,6 +23,7 @@ pub(super) const PATH_BYTES_PER_VISIT: usize = 128;
 /// The output of one step, with its remaining budget of bytes and znode visits.
 pub(in crate::frontend) struct Part<'o> {
     pub(super) writer: ReadsWriter<'o>,
+    lists: &'o mut ListCache,
     start: usize,
     /// Writer position at which the part is full. A name or a Stat may extend beyond it.
     end: usize,
@@ -37,6 +39,7 @@ impl<'o> Part<'o> {
     /// Creates a part that appends at most about `bytes` bytes to `out`.
     pub(in crate::frontend) fn new(
         out: &'o mut Vec<u8>,
+        lists: &'o mut ListCache,
         form: ReplyForm,
         bytes: usize,
         visits: usize,
@@ -44,6 +47,7 @@ impl<'o> Part<'o> {
         let start = out.len();
         Part {
             writer: ReadsWriter::new(out, form),
+            lists,
             start,
             end: start.saturating_add(bytes),
             visits,
@@ -77,16 +81,34 @@ impl<'o> Part<'o> {
     /// Appends `data` from `written` on, as far as it fits. Returns whether all of it is written.
     #[inline]
     fn data(&mut self, data: Option<&[u8]>, written: &mut usize) -> bool {
-        let rest = &data.unwrap_or_default()[*written..];
-        if let Some(omitted) = &mut self.omitted {
-            *omitted += rest.len();
-            return true;
-        }
-        let count = rest.len().min(self.remaining());
-        self.writer.bytes(&rest[..count]);
-        *written += count;
-        count == rest.len()
+        append(&mut self.writer, self.end, &mut self.omitted, data.unwrap_or_default(), written)
     }
+
+    /// Like [`data`](Self::data), for the names of a cached list.
+    fn cached_names(&mut self, position: &mut Position) -> bool {
+        let names = self.lists.names(position);
+        (!self.is_only || names.len() <= self.remaining())
+            && append(&mut self.writer, self.end, &mut self.omitted, names, &mut position.offset)
+    }
+}
+
+#[inline]
+fn append(
+    writer: &mut ReadsWriter<'_>,
+    end: usize,
+    omitted: &mut Option<usize>,
+    bytes: &[u8],
+    written: &mut usize,
+) -> bool {
+    let rest = &bytes[*written..];
+    if let Some(omitted) = omitted {
+        *omitted += rest.len();
+        return true;
+    }
+    let count = rest.len().min(end.saturating_sub(writer.position()));
+    writer.bytes(&rest[..count]);
+    *written += count;
+    count == rest.len()
 }
 
 /// A position in a reply.
@@ -115,6 +137,12 @@ enum Step {
     Names {
         top: ZnodeKey,
         next: Option<ZnodeKey>,
+        recording: Option<Position>,
+    },
+    /// In such a list that an earlier reader has encoded.
+    CachedNames {
+        top: ZnodeKey,
+        position: Position,
     },
     /// Counting descendants, or counting a list and checking its ACLs. Nothing of the result is written yet.
     Count(Walk),
@@ -167,6 +195,7 @@ impl ReadCursor {
         source: &Source<'_, '_>,
         xid: Xid,
         out: &mut Vec<u8>,
+        lists: &mut ListCache,
         bytes: usize,
     ) -> Result<bool, ErrorCode> {
         let start = out.len();
@@ -174,7 +203,7 @@ impl ReadCursor {
         // The data of a single getData are sent in one piece. A list also visits the parent.
         let bytes = if matches!(query, Some(Query::Read(Read::GetData { .. }))) { usize::MAX } else { bytes };
         let visits = source.settings.children_at_once + 1;
-        let part = &mut Part { is_only: true, ..Part::new(out, source.form, bytes, visits) };
+        let part = &mut Part { is_only: true, ..Part::new(out, lists, source.form, bytes, visits) };
         let result = match query {
             Some(query) => self.answer(query, source, part),
             None => self.advance(source, part),
@@ -297,18 +326,31 @@ impl ReadCursor {
                 Step::Names { top, .. } if part.is_only && view.child_count(*top) as usize > part.visits => {
                     return Ok(false);
                 }
-                Step::Names { top, next } => {
-                    while let Some(child) = *next {
-                        if !part.spend(1) {
-                            return Ok(false);
-                        }
+                Step::Names { top, next, recording } => {
+                    let start = part.writer.position();
+                    while let Some(child) = *next
+                        && part.spend(1)
+                    {
                         let name = view.name_bytes(child);
                         part.writer.length(Some(name.len()));
                         part.writer.bytes(name);
                         *next = view.next_sibling(child);
                     }
-                    let count = view.child_count(*top) as usize;
-                    self.step = end_vector(read, Vector::Names, *top, count, source, part);
+                    if let Some(position) = recording.take() {
+                        *recording = part.lists.record(position, part.writer.since(start), next.is_none());
+                    }
+                    if next.is_some() {
+                        return Ok(false);
+                    }
+                    self.step =
+                        end_vector(read, Vector::Names, *top, view.child_count(*top) as usize, source, part);
+                }
+                Step::CachedNames { top, position } => {
+                    if !part.cached_names(position) {
+                        return Ok(false);
+                    }
+                    self.step =
+                        end_vector(read, Vector::Names, *top, view.child_count(*top) as usize, source, part);
                 }
                 Step::Vector { partial: partial @ Some(_), .. } => {
                     if partial.take_if(|(child, written)| part.data(view.data(*child), written)).is_none() {
@@ -387,13 +429,22 @@ fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Resul
         }
         (Read::List(list), Target::Tree(parent)) if !list.tells_of_children() => {
             part.writer.begin(read);
-            part.writer.length(Some(view.child_count(parent) as usize));
-            Some(Step::Names { top: parent, next: view.first_child(parent) })
+            Some(begin_names(read.path(), parent, source, part))
         }
         (Read::List(_) | Read::ListRecursive { .. }, Target::Tree(top)) => {
             Some(Step::Count(Walk::new(top, source)))
         }
     })
+}
+
+fn begin_names(path: &str, top: ZnodeKey, Source { view, .. }: &Source<'_, '_>, part: &mut Part<'_>) -> Step {
+    let (count, next) = (view.child_count(top) as usize, view.first_child(top));
+    part.writer.length(Some(count));
+    let is_covered = part.lists.covers(count, || next.map_or(0, |child| view.name_bytes(child).len()));
+    match if is_covered { part.lists.lookup(path, &view.stat(top)) } else { Lookup::Miss(None) } {
+        Lookup::Hit(position) => Step::CachedNames { top, position },
+        Lookup::Miss(recording) => Step::Names { top, next, recording },
+    }
 }
 
 /// Continues the result of getData from `written` on. Returns whether it is complete.

@@ -348,7 +348,7 @@ impl Frontend {
         match stage {
             Stage::Waiting => unreachable!("the stage was replaced above"),
             Stage::Buffering(buffer) => {
-                let mut part = Part::new(buffer, form, part_bytes, visits);
+                let mut part = Part::new(buffer, &mut self.lists, form, part_bytes, visits);
                 let is_done = cursor.advance(&source, &mut part).map_err(Failure::Read)?;
                 let bytes = buffer.len();
                 if is_done {
@@ -362,7 +362,8 @@ impl Frontend {
             }
             Stage::Measuring { buffer, ahead, bytes } => {
                 let mut scratch = Vec::new();
-                let mut part = Part::new(&mut scratch, form, part_bytes, visits).without_data();
+                let mut part =
+                    Part::new(&mut scratch, &mut self.lists, form, part_bytes, visits).without_data();
                 let is_done = ahead.advance(&source, &mut part).map_err(Failure::Read)?;
                 *bytes = bytes.saturating_add(part.len());
                 if *bytes > MAX_REPLY_BYTES {
@@ -374,7 +375,7 @@ impl Frontend {
                 }
             }
             Stage::Sending { bytes } => {
-                let mut part = Part::new(output.front(), form, part_bytes, visits);
+                let mut part = Part::new(output.front(), &mut self.lists, form, part_bytes, visits);
                 if cursor.advance(&source, &mut part).expect("the same reads were measured without an error")
                 {
                     return Ok(Progress::Done { bytes: *bytes });

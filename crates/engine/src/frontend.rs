@@ -269,6 +269,7 @@ impl Frontend {
             lists: read::list_cache::ListCache::new(&settings),
             settings,
             state: Arc::new(crate::shared::turnstile::Reader::new(state, inbox.turnstile.clone())),
+            watches: WatchTable::with_filter(inbox.filter.clone()),
             inbox,
             stats,
             connections: Connections::default(),
@@ -281,7 +282,6 @@ impl Frontend {
             read_only: session::read_only::ReadOnly::default(),
             may_have_old_logins: false,
             started_at: now,
-            watches: WatchTable::default(),
             watched_changes: Default::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
@@ -588,6 +588,15 @@ impl Frontend {
     #[cfg(feature = "simulation")]
     pub fn generation_of(&self, id: ConnId) -> Option<ostler_types::Generation> {
         Some(self.connections.get(id)?.generation)
+    }
+
+    /// Returns a watched change for which this frontend has not been woken.
+    #[cfg(feature = "simulation")]
+    pub fn missed_change(&self) -> Option<Arc<ostler_tree::Change>> {
+        self.inbox
+            .unannounced()
+            .into_iter()
+            .find(|change| self.watches.may_trigger(change.event, &change.path))
     }
 
     /// Returns all watches with their sessions, in one step however many they are.

@@ -6,6 +6,7 @@
 //! instead (`crowd`).
 
 mod crowd;
+mod filter;
 mod index;
 mod paths;
 mod popular;
@@ -18,6 +19,7 @@ mod watcher;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -28,6 +30,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use crowd::CrowdTotals;
+pub use filter::WatchFilter;
 use paths::{PathId, Paths};
 pub use scan::WatchCursor;
 use shared::{Shared, SharedId, take_listed};
@@ -180,6 +183,7 @@ impl Hold {
 #[derive(Debug, Default)]
 pub struct WatchTable {
     paths: Paths<Holders>,
+    filter: Arc<WatchFilter>,
     shared: Slots<Shared>,
     crowds: CrowdTotals,
     watchers: Slab<Watcher>,
@@ -198,6 +202,11 @@ pub struct WatchTable {
 }
 
 impl WatchTable {
+    /// Creates a table that keeps an unused filter up to date.
+    pub fn with_filter(filter: Arc<WatchFilter>) -> WatchTable {
+        WatchTable { filter, ..WatchTable::default() }
+    }
+
     /// Adds `modes` to the watches of `connection` on `path`.
     pub fn add(&mut self, connection: ConnId, path: &str, modes: Modes) {
         let watcher = *self
@@ -504,7 +513,10 @@ impl WatchTable {
     fn put(&mut self, path: PathId, watcher: WatcherId, hold: Hold) {
         let holders = self.paths.get_mut(path);
         match *holders {
-            Holders::Empty => *holders = Holders::One(watcher, hold),
+            Holders::Empty => {
+                *holders = Holders::One(watcher, hold);
+                self.filter.count_path(self.paths.parts(path), 1);
+            }
             Holders::One(first, its) => {
                 let both = [(first, its), (watcher, hold)].into_iter().collect();
                 let at = self.shared.insert(Shared::Listed(both));
@@ -550,8 +562,11 @@ impl WatchTable {
             let connection = self.watchers.remove(watcher as usize).connection;
             self.by_connection.remove(&connection);
         }
-        if is_last && let Holders::Many(at) = self.paths.remove(path) {
-            self.shared.remove(at);
+        if is_last {
+            self.filter.count_path(self.paths.parts(path), -1);
+            if let Holders::Many(at) = self.paths.remove(path) {
+                self.shared.remove(at);
+            }
         }
     }
 
@@ -587,7 +602,9 @@ impl WatchTable {
         self.count_popular(path, before, after);
         let [was_recursive, is_recursive] = [before, after].map(|modes| modes.intersects(Modes::RECURSIVE));
         if was_recursive != is_recursive {
-            let len = self.paths.text(path).len();
+            let text = self.paths.text(path);
+            self.filter.count_subtree(&text, if is_recursive { 1 } else { -1 });
+            let len = text.len();
             let count = self.recursive.entry(len).or_default();
             *count = if is_recursive { *count + 1 } else { *count - 1 };
             if *count == 0 {

@@ -89,8 +89,13 @@ impl<T: Default> Paths<T> {
     }
 
     pub(super) fn text(&self, id: PathId) -> String {
+        <[&str; 2]>::from(self.parts(id)).concat()
+    }
+
+    /// Returns the directory and the name.
+    pub(super) fn parts(&self, id: PathId) -> (&str, &str) {
         let entry = &self.entries[id];
-        [self.directories.text(entry.directory), &entry.name].concat()
+        (self.directories.text(entry.directory), &entry.name)
     }
 
     /// Returns an exclusive upper bound for all ids.
@@ -135,7 +140,7 @@ impl<T: Default> Paths<T> {
 }
 
 /// Splits a path after its last slash.
-fn split(path: &str) -> (&str, &str) {
+pub(super) fn split(path: &str) -> (&str, &str) {
     // For short names this is faster than `rfind`.
     path.split_at(path.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1))
 }

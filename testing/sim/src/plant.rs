@@ -220,6 +220,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::ElectionShortensTimeout), Promise::Expiry, Scenario::LateClients),
     bug(Plant::Inside(Planted::LateRequestAnswered), Promise::Timeout, Scenario::LateClients),
     bug(Plant::Inside(Planted::StaleList), Promise::View, Scenario::Calm),
+    bug(Plant::Inside(Planted::SubtreeUnannounced), Promise::Watches, Scenario::Calm),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.

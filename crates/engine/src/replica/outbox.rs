@@ -12,10 +12,17 @@ use ostler_tree::incremental_apply::STEP;
 use crate::FrontendId;
 use crate::shared::inbox::{Inbox, Publication, Published};
 
+/// A frontend is woken after this many bytes of changes that it does not watch. This bounds their memory, and the delay of its next request.
+const MAX_UNANNOUNCED_BYTES: usize = 64 << 10;
+/// Approximate memory of a change in a publication of its own, without the path.
+const CHANGE_BYTES: usize = 256;
+
 pub(super) struct Outbox {
     inboxes: Arc<[Arc<Inbox>]>,
     /// The unpublished items of each frontend.
     queued: Vec<Vec<Published>>,
+    /// The bytes that each frontend has received since it last needed a wake-up.
+    unannounced: Vec<usize>,
     to_wake: Vec<FrontendId>,
 }
 
@@ -23,7 +30,7 @@ impl Outbox {
     pub(super) fn new(inboxes: Vec<Arc<Inbox>>) -> Outbox {
         assert!(u16::try_from(inboxes.len()).is_ok(), "every inbox has a frontend id");
         let queued = inboxes.iter().map(|_| Vec::new()).collect();
-        Outbox { inboxes: inboxes.into(), queued, to_wake: Vec::new() }
+        Outbox { unannounced: vec![0; inboxes.len()], inboxes: inboxes.into(), queued, to_wake: Vec::new() }
     }
 
     pub(super) fn inboxes(&self) -> &Arc<[Arc<Inbox>]> {
@@ -58,14 +65,19 @@ impl Outbox {
         for (frontend, (inbox, items)) in self.inboxes.iter().zip(&mut self.queued).enumerate() {
             if !items.is_empty() {
                 let items = std::mem::replace(items, Vec::with_capacity(items.len().min(STEP)));
-                if inbox.push(Publication { zxid: state.last_zxid(), items }) {
+                let bytes = add_unwatched(self.unannounced[frontend], &items, inbox);
+                self.unannounced[frontend] = bytes.unwrap_or(0);
+                let publication = Publication { zxid: state.last_zxid(), items };
+                if bytes.is_some() {
+                    inbox.push_unannounced(publication);
+                } else if inbox.push(publication) {
                     self.to_wake.push(FrontendId(frontend as u16));
                 }
             }
         }
     }
 
-    /// Returns the frontends whose inboxes were empty before a publication.
+    /// Returns the frontends that have new work, and have not been woken for earlier work.
     pub(super) fn to_wake(&self) -> &[FrontendId] {
         &self.to_wake
     }
@@ -75,8 +87,22 @@ impl Outbox {
     }
 }
 
+/// Adds the size of `items` to `bytes`. Returns `None` if the frontend must be woken.
+fn add_unwatched(bytes: usize, items: &[Published], inbox: &Inbox) -> Option<usize> {
+    // A reply follows its changes, and saves the test of them.
+    items.iter().rev().try_fold(bytes, |bytes, item| {
+        let Published::Changed(change) = item else { return None };
+        Some(bytes + CHANGE_BYTES + change.path.len())
+            .filter(|&bytes| bytes <= MAX_UNANNOUNCED_BYTES && !inbox.filter.matches(&change.path))
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    use ostler_tree::Change;
+    use ostler_types::{EventType, Zxid};
+    use ostler_watches::{ConnId, Modes, WatchTable};
+
     use super::*;
 
     #[test]
@@ -92,5 +118,30 @@ mod tests {
         assert_eq!((outbox.queued(), outbox.to_wake()), (0, &[FrontendId(1)][..]));
         let items: Vec<_> = inboxes[1].take().into_iter().flat_map(|publication| publication.items).collect();
         assert!(matches!(items[..], [Published::BarrierPassed(1), Published::BarrierPassed(2)]));
+    }
+
+    #[test]
+    fn a_frontend_is_woken_only_for_a_watched_change_or_a_long_inbox() {
+        let inbox = Arc::<Inbox>::default();
+        let (mut outbox, mut watches) =
+            (Outbox::new(vec![inbox.clone()]), WatchTable::with_filter(inbox.filter.clone()));
+        watches.add(ConnId(0), "/watched", Modes::DATA);
+        let mut wakes = |path: &str| {
+            let change = Change {
+                zxid: Zxid(1),
+                event: EventType::NodeCreated,
+                path: path.into(),
+                acl: Vec::new().into(),
+            };
+            outbox.mark_woken();
+            outbox.push(FrontendId(0), Published::Changed(Arc::new(change)));
+            outbox.publish(&State::new());
+            !outbox.to_wake().is_empty()
+        };
+        assert!(!wakes("/other") && inbox.is_waiting());
+        assert_eq!([(); 2].map(|()| inbox.poll_unread()), [false; 2]);
+        assert_eq!(["/watched", "/watched"].map(&mut wakes), [true, false]);
+        assert_eq!(inbox.take().len(), 3);
+        assert_eq!((0..1_000).position(|_| wakes("/other")), Some(250));
     }
 }

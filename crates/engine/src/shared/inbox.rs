@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ostler_tree::{Change, EndCause, PackedChanges, Pin, Verdict};
 use ostler_types::{Generation, SessionId, WriteId, Zxid};
+use ostler_watches::WatchFilter;
 use parking_lot::Mutex;
 
 use crate::ConnToken;
@@ -102,9 +103,14 @@ pub struct Publication {
 #[derive(Debug, Default)]
 pub struct Inbox {
     waiting: AtomicBool,
+    /// Whether the frontend is woken for the waiting publications.
+    is_announced: AtomicBool,
     /// Whether the waiting publications were already there at the last [check](Self::poll_unread).
     is_checked: AtomicBool,
     watching: AtomicBool,
+    /// The frontend adds watches only under the state's read lock, and empties the inbox before it releases that. So no watch is added
+    /// between the test of a change and its handling, unless the frontend is awake.
+    pub(crate) filter: Arc<WatchFilter>,
     queue: Mutex<VecDeque<Publication>>,
     /// The frontend takes the state's read lock through this.
     pub(crate) turnstile: Arc<Turnstile>,
@@ -115,13 +121,35 @@ impl Inbox {
     pub fn push(&self, publication: Publication) -> bool {
         let mut queue = self.queue.lock();
         queue.push_back(publication);
-        !self.waiting.swap(true, Ordering::Release)
+        self.waiting.store(true, Ordering::Release);
+        !self.is_announced.swap(true, Ordering::Relaxed)
+    }
+
+    /// Like [`push`](Self::push), for changes that can wait until the frontend runs for another reason.
+    pub(crate) fn push_unannounced(&self, publication: Publication) {
+        let mut queue = self.queue.lock();
+        queue.push_back(publication);
+        self.waiting.store(true, Ordering::Release);
+    }
+
+    /// Returns the changes that wait without a wake-up.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn unannounced(&self) -> Vec<Arc<Change>> {
+        let queue = self.queue.lock();
+        let items =
+            queue.iter().filter(|_| !self.is_announced.load(Ordering::Relaxed)).flat_map(|it| &it.items);
+        items
+            .filter_map(
+                |item| if let Published::Changed(change) = item { Some(change.clone()) } else { None },
+            )
+            .collect()
     }
 
     /// Takes all publications. The caller holds the state's read lock.
     pub(crate) fn take(&self) -> VecDeque<Publication> {
         let mut queue = self.queue.lock();
         self.waiting.store(false, Ordering::Release);
+        self.is_announced.store(false, Ordering::Relaxed);
         self.is_checked.store(false, Ordering::Relaxed);
         std::mem::take(&mut *queue)
     }
@@ -136,10 +164,10 @@ impl Inbox {
         self.watching.store(watching, Ordering::Relaxed);
     }
 
-    /// Whether the publications that were pending at the previous call still are.
+    /// Whether the announced publications that were pending at the previous call still are.
     pub(crate) fn poll_unread(&self) -> bool {
         let _queue = self.queue.lock();
-        self.is_checked.swap(self.is_waiting(), Ordering::Relaxed)
+        self.is_checked.swap(self.is_announced.load(Ordering::Relaxed), Ordering::Relaxed)
     }
 
     /// Whether publications are pending.

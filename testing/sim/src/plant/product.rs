@@ -163,6 +163,8 @@ pub enum Planted {
     LateRequestAnswered,
     /// A cached list is used for as long as the number of children is the same.
     StaleList,
+    /// A frontend is not woken for a change below a recursive watch.
+    SubtreeUnannounced,
 }
 
 /// A set of bugs in the product's code.

@@ -923,6 +923,11 @@ impl Core {
 
 /// Snapshots and lagging followers.
 impl Core {
+    /// Whether this server is fetching or installing the leader's snapshot.
+    pub fn is_installing_snapshot(&self) -> bool {
+        self.snapshots.is_installing()
+    }
+
     /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
     /// request.
     pub fn request_snapshot(&mut self) {

@@ -47,6 +47,7 @@ mod error;
 mod file_lock;
 mod identity;
 mod log;
+mod pacer;
 #[cfg(any(test, feature = "simulation"))]
 mod sim_disk;
 mod snapshot;
@@ -69,6 +70,7 @@ pub use log::{
     Batch, Entry, EntrySink, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES,
     Recovered, SegmentAllocator, Space, TornTail,
 };
+pub use pacer::Pacer;
 #[cfg(any(test, feature = "simulation"))]
 pub use sim_disk::{Fault, SimDisk};
 pub use snapshot::{

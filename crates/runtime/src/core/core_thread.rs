@@ -39,6 +39,10 @@ use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester, WorkerHandle}
 use crate::session_log;
 use crate::stats::{CoreStats, EntryTimer};
 
+/// Pacing delays a requested snapshot by at most this time, because callers have timeouts.
+const PACED_REQUEST_MS: Millis = Millis(10_000);
+/// A snapshot is paced until its old versions take this fraction of the memory from which writes wait.
+const PACED_STASH_DIVISOR: u64 = 8;
 /// Timeout for the leadership transfer of a stopping leader.
 const HAND_OVER_MS: Millis = Millis(1_500);
 
@@ -100,6 +104,8 @@ pub struct CoreThread {
     /// Clients that wait for the next snapshot, and clients that wait for the one being written.
     snapshot_requesters: Vec<SnapshotRequester>,
     requesters_in_progress: Vec<SnapshotRequester>,
+    /// The time since which there have been such clients.
+    requested_at: Option<MonoTime>,
     store: SnapshotStore,
     state: SharedState,
     resources: Arc<ResourceLimits>,
@@ -172,6 +178,7 @@ impl CoreThread {
             archive,
             snapshot_requesters: Vec::new(),
             requesters_in_progress: Vec::new(),
+            requested_at: None,
             store,
             state,
             resources,
@@ -225,6 +232,9 @@ impl CoreTask for CoreThread {
         if is_tick {
             self.exchange_memory_state(now);
             self.exchange_disk_state(now);
+        }
+        if is_tick || self.is_stopping {
+            self.log.budget().update_pacing(self.is_snapshot_urgent(now));
         }
         // A snapshot in the middle of the replay would free only a part of the log.
         let is_replayed = self.core.is_serving() || !self.core.has_backlog();
@@ -295,11 +305,13 @@ impl CoreThread {
             CoreEvent::LogRead(read, outcome) => self.core.log_read(read, outcome),
             CoreEvent::SaveSnapshot(requester) => {
                 self.snapshot_requesters.push(requester);
+                self.requested_at.get_or_insert(now);
                 self.core.request_snapshot();
             }
             CoreEvent::SnapshotDone { offer, log_may_go_up_to } => {
                 if !self.requesters_in_progress.is_empty() {
                     let requesters = std::mem::take(&mut self.requesters_in_progress);
+                    self.requested_at.take_if(|_| self.snapshot_requesters.is_empty());
                     let index = offer.as_ref().map(|offer| offer.index);
                     // The download thread runs until shutdown.
                     let _ = self.archive.send(DownloadEvent::Written(requesters, index));
@@ -457,6 +469,18 @@ impl CoreThread {
                 self.core.fetch_failed(LogIndex(ticket.index));
             }
         }
+    }
+
+    /// Whether a slow snapshot would cost more than the latency of writes.
+    fn is_snapshot_urgent(&self, now: MonoTime) -> bool {
+        let memory = self.resources.memory();
+        self.is_stopping
+            || self.failed_snapshots > 0
+            || self.requested_at.is_some_and(|at| now.since(at) >= PACED_REQUEST_MS)
+            || self.core.is_snapshot_awaited()
+            || self.core.is_installing_snapshot()
+            || memory.is_short()
+            || self.state.read().stash_bytes() > memory.stash_budget() / PACED_STASH_DIVISOR
     }
 
     /// Exchanges the memory state with the other servers.

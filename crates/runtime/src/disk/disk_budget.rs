@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ostler_config::DataConfig;
 use ostler_datadir::snapshot_purge::{MIN_RETAINED_SNAPSHOTS, SnapshotPurger};
-use ostler_storage::{Disk as _, DiskError, Log, RealDisk, SUBDIRECTORY, SnapshotStore};
+use ostler_storage::{Disk as _, DiskError, Log, Pacer, RealDisk, SUBDIRECTORY, SnapshotStore};
 use ostler_types::time::{Millis, MonoTime};
 use parking_lot::Mutex;
 
@@ -63,6 +63,7 @@ fn existing(dir: &Path) -> Option<std::path::PathBuf> {
 pub struct DiskBudget {
     store: SnapshotStore,
     purger: SnapshotPurger,
+    pacer: Arc<Pacer>,
     segment: u64,
     is_shared: bool,
     /// Whether `Schedule::need` is set. Read in every turn of the core.
@@ -116,6 +117,7 @@ impl DiskBudget {
         let budget = Arc::new(DiskBudget {
             purger: SnapshotPurger::new(store.clone(), config),
             store,
+            pacer: log.segment_allocator().pacer().clone(),
             segment: config.segment_bytes.get(),
             is_shared,
             is_needed: AtomicBool::new(false),
@@ -143,6 +145,11 @@ impl DiskBudget {
             (None, Some(SnapshotReason::DiskIsFull)) => schedule.ended + REPEAT_MS,
         };
         schedule.began.is_none() && applied > schedule.newest && now >= not_before
+    }
+
+    /// Suspends the pacing of background writes while `is_urgent`, or while disk space depends on a snapshot.
+    pub(crate) fn update_pacing(&self, is_urgent: bool) {
+        self.pacer.set_urgent(is_urgent || self.is_needed.load(Ordering::Relaxed));
     }
 
     pub(crate) fn snapshot_began(&self, now: MonoTime) {

@@ -56,7 +56,7 @@ impl DiskWriters {
         let snapshot_stats = Arc::new(SnapshotStats::default());
         let (snapshot_sender, snapshot_jobs) = channel();
         let snapshot_writer = SnapshotWriter::new(
-            store.clone(),
+            store.paced_by(spares.pacer().clone()),
             identity,
             shared.state.clone(),
             shared.core.clone(),

@@ -172,7 +172,7 @@ impl Log {
             hard_state: None,
             segment_bytes: options.segment_bytes,
         };
-        segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header), &|| false)?;
+        segment::make(disk, dir, 1, options.segment_bytes, None, Some(&header), (None, &|| false))?;
         let sink = EntrySink { retained_bytes: usize::MAX, take: &mut drop };
         scan(disk, dir, Some(identity), needed, sink)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
     }
@@ -284,6 +284,7 @@ impl Log {
             self.current.file.evict(self.current.synced);
         }
         self.note_appended(batches);
+        self.spares.pacer().count_append(size);
         self.request_spare();
         Ok(())
     }

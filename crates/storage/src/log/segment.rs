@@ -29,6 +29,7 @@ use crate::Identity;
 use crate::bytes_at::{u32_at, u64_at};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{DiskError, IoContext};
+use crate::pacer::{Pacer, Pieces};
 
 /// Size of the header, which precedes the first record. It is less than a sector, so the header is written atomically.
 pub(crate) const SEGMENT_HEADER: usize = 128;
@@ -153,7 +154,7 @@ pub(crate) fn is_leftover(name: &str) -> bool {
     name.ends_with(TMP) || name.ends_with(FREE)
 }
 
-/// Zeros are written and synced in steps of this many bytes, so that preallocation does not saturate the disk and delay
+/// Zeros are written and synced in steps of at most this many bytes, so that preallocation does not saturate the disk and delay
 /// the next log sync.
 const ZERO_STEP: usize = 1 << 20;
 
@@ -171,12 +172,21 @@ pub(crate) fn zero_fill(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io:
 
 /// Makes the file `bytes` durable zeros. They are written until `is_hurried`, and the rest is only
 /// [allocated](DiskFile::allocate). Returns the number of bytes written.
-fn preallocate(file: &dyn DiskFile, bytes: u64, is_hurried: &dyn Fn() -> bool) -> io::Result<u64> {
+fn preallocate(
+    file: &dyn DiskFile,
+    bytes: u64,
+    pacer: Option<Arc<Pacer>>,
+    is_hurried: &dyn Fn() -> bool,
+) -> io::Result<u64> {
+    // Pacing must not delay the discovery of an exhausted quota until the log has used its reserve.
+    let mut pieces =
+        Pieces::new(ZERO_STEP as u64, pacer.filter(|_| !is_hurried() && file.allocate(bytes).is_ok()));
     let mut filled = 0;
     while filled < bytes && !is_hurried() {
-        let step = filled..bytes.min(filled + ZERO_STEP as u64);
+        let step = filled..bytes.min(filled + pieces.next_bytes());
         filled = step.end;
-        zero_fill(file, step)?;
+        write_zeros(file, step)?;
+        pieces.sync(file, &|| filled == bytes || is_hurried())?;
     }
     if filled == bytes {
         return Ok(bytes);
@@ -224,7 +234,7 @@ pub(crate) fn make(
     bytes: u64,
     recycle: Option<PathBuf>,
     header: Option<&SegmentHeader>,
-    is_hurried: &dyn Fn() -> bool,
+    (pacer, is_hurried): (Option<Arc<Pacer>>, &dyn Fn() -> bool),
 ) -> Result<Spare, DiskError> {
     let target = path(dir, seq, "wal");
     let (source, mode) = match recycle {
@@ -236,7 +246,7 @@ pub(crate) fn make(
         if file.len().on("examine", &source)? > bytes {
             file.set_len(bytes).on("shorten", &source)?;
         }
-        let filled = preallocate(&*file, bytes, is_hurried).on("write zeros to", &source)?;
+        let filled = preallocate(&*file, bytes, pacer, is_hurried).on("write zeros to", &source)?;
         if let Some(header) = header {
             file.write_all_at(&header.encode(), 0).on("write", &source)?;
             file.sync_data().on("sync", &source)?;

@@ -12,9 +12,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::segment::{self, Spare};
-use crate::WriteFailure;
 use crate::disk::Disk;
 use crate::error::DiskError;
+use crate::{Pacer, WriteFailure};
 
 /// Delay before [`SegmentAllocator::run`] retries after a failure.
 const RETRY: Duration = Duration::from_secs(1);
@@ -31,6 +31,7 @@ struct Shared {
     segment_bytes: u64,
     state: Mutex<State>,
     changed: Condvar,
+    pacer: Arc<Pacer>,
     /// See [`SegmentAllocator::leave_free`].
     may_leave: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
 }
@@ -53,9 +54,14 @@ struct State {
 
 impl SegmentAllocator {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64) -> SegmentAllocator {
-        let (state, changed, may_leave) = Default::default();
-        let shared = Shared { disk, dir, segment_bytes, state, changed, may_leave };
+        let (state, changed, pacer, may_leave) = Default::default();
+        let shared = Shared { disk, dir, segment_bytes, state, changed, pacer, may_leave };
         SegmentAllocator { shared: Arc::new(shared) }
+    }
+
+    /// The pacer that follows this log. It applies to the zeros that [`run`](Self::run) writes.
+    pub fn pacer(&self) -> &Arc<Pacer> {
+        &self.shared.pacer
     }
 
     /// Sets a check on the free bytes that would remain after creating a segment. If `may_leave` rejects them, the disk
@@ -67,15 +73,19 @@ impl SegmentAllocator {
     /// Preallocates the spare if one is requested, and returns whether it did. Blocks on disk I/O, but never on the
     /// log's appends. A failure, such as a full disk, leaves the log unchanged; retry later.
     pub fn prepare(&self) -> Result<bool, DiskError> {
+        self.prepare_with(false)
+    }
+
+    fn prepare_with(&self, is_paced: bool) -> Result<bool, DiskError> {
         let (seq, recycle) = {
             let mut state = self.state();
             let Some(seq) = state.wanted.filter(|_| !state.working) else { return Ok(false) };
             state.working = true;
             (seq, state.free.pop())
         };
-        let mut made = self.make(seq, recycle);
+        let mut made = self.make(seq, recycle, is_paced);
         if made.is_err() && self.remove_discarded() {
-            made = self.make(seq, None);
+            made = self.make(seq, None, false);
         }
         let mut state = self.state();
         state.working = false;
@@ -95,7 +105,7 @@ impl SegmentAllocator {
         outcome
     }
 
-    fn make(&self, seq: u64, recycle: Option<PathBuf>) -> Result<Spare, DiskError> {
+    fn make(&self, seq: u64, recycle: Option<PathBuf>, is_paced: bool) -> Result<Spare, DiskError> {
         let Shared { disk, dir, segment_bytes, may_leave, .. } = &*self.shared;
         if let Some(may_leave) = may_leave.get()
             && let Ok(free) = disk.free_bytes(dir)
@@ -114,7 +124,8 @@ impl SegmentAllocator {
                 return Err(DiskError::new("create", &segment::path(dir, seq, "wal"), error));
             }
         }
-        segment::make(&**disk, dir, seq, *segment_bytes, recycle, None, &|| self.state().is_hurried)
+        let pacer = is_paced.then(|| self.pacer().clone());
+        segment::make(&**disk, dir, seq, *segment_bytes, recycle, None, (pacer, &|| self.state().is_hurried))
     }
 
     /// Preallocates spares on request until the log is closed, retrying once a second after a failure. Needs its own
@@ -144,7 +155,8 @@ impl SegmentAllocator {
                     return;
                 }
             }
-            if let Err(e) = self.prepare() {
+            // After a failure, writes may be refused until the segment is ready.
+            if let Err(e) = self.prepare_with(self.allocation_failure().is_none()) {
                 let reason = Some(e.to_string());
                 if reported != reason {
                     reported = reason;

@@ -17,6 +17,7 @@ pub use writer::SnapshotWriter;
 use crate::WriteFailureKind;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{Damage, DiskError, IoContext};
+use crate::pacer::Pacer;
 
 /// An error from reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +85,7 @@ pub struct SnapshotStore {
     /// Counter that makes the temporary names of received snapshots unique, so that an abandoned file does not block
     /// the next.
     received: Arc<AtomicU64>,
+    pacer: Option<Arc<Pacer>>,
 }
 
 const EXTENSION: &str = ".snap";
@@ -103,12 +105,17 @@ impl SnapshotStore {
             }
         }
         disk.sync_dir(dir).on("sync", dir)?;
-        Ok(SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default() })
+        Ok(SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default(), pacer: None })
     }
 
     /// Opens the store in `dir` without changing anything, for a reader while a server may be writing.
     pub fn for_reading(disk: Arc<dyn Disk>, dir: &Path) -> SnapshotStore {
-        SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default() }
+        SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default(), pacer: None }
+    }
+
+    /// Returns a handle that paces the snapshots which it [creates](Self::create).
+    pub fn paced_by(&self, pacer: Arc<Pacer>) -> SnapshotStore {
+        SnapshotStore { pacer: Some(pacer), ..self.clone() }
     }
 
     /// Starts writing a snapshot. When finished, it replaces any snapshot with the same index.
@@ -122,7 +129,14 @@ impl SnapshotStore {
         assert!(meta.conf_state.len() <= format::MAX_CONF_STATE, "conf_state is the owner's and small");
         let temporary = self.dir.join(format!("{:016x}{TMP}", meta.index));
         let target = self.dir.join(format!("{:016x}{EXTENSION}", meta.index));
-        SnapshotWriter::begin(Arc::clone(&self.disk), self.dir.clone(), temporary, target, meta)
+        SnapshotWriter::begin(
+            Arc::clone(&self.disk),
+            self.dir.clone(),
+            temporary,
+            target,
+            meta,
+            self.pacer.clone(),
+        )
     }
 
     /// Starts receiving the snapshot at `index` from another server.

@@ -11,10 +11,11 @@ use super::reader::SnapshotReader;
 use super::{SnapshotError, SnapshotInfo};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{Damage, DiskError, IoContext};
+use crate::pacer::{Pacer, Pieces};
 
 /// zstd's fastest ordinary level, because a snapshot is written often and read once.
 const ZSTD_LEVEL: i32 = 1;
-/// The file is synced after this many bytes. Otherwise the final sync would flush gigabytes at once and delay the next
+/// The file is synced after at most this many bytes. Otherwise the final sync would flush gigabytes at once and delay the next
 /// log sync.
 pub(super) const SYNC_EVERY: u64 = 8 << 20;
 
@@ -34,6 +35,7 @@ pub struct SnapshotWriter {
     hash: Xxh3,
     written: u64,
     synced: u64,
+    pieces: Pieces,
     raw_bytes: u64,
     blocks: u64,
     finished: bool,
@@ -46,6 +48,7 @@ impl SnapshotWriter {
         temporary: PathBuf,
         target: PathBuf,
         meta: &SnapshotMeta,
+        pacer: Option<Arc<Pacer>>,
     ) -> Result<SnapshotWriter, DiskError> {
         let compressor = Compressor::new(ZSTD_LEVEL).on("compress", &target)?;
         let file = disk.open(&temporary, OpenMode::CreateNew).on("create", &temporary)?;
@@ -61,6 +64,7 @@ impl SnapshotWriter {
             hash: Xxh3::new(),
             written: 0,
             synced: 0,
+            pieces: Pieces::new(SYNC_EVERY, pacer),
             raw_bytes: 0,
             blocks: 0,
             finished: false,
@@ -141,13 +145,17 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
+    fn write(&mut self, mut bytes: &[u8]) -> Result<(), DiskError> {
         self.hash.update(bytes);
-        self.file.write_all_at(bytes, self.written).on("write", &self.temporary)?;
-        self.written += bytes.len() as u64;
-        if self.written - self.synced >= SYNC_EVERY {
-            self.file.sync_data().on("sync", &self.temporary)?;
-            self.synced = self.written;
+        while !bytes.is_empty() {
+            let piece_end = self.synced + self.pieces.next_bytes();
+            let (now, later) = bytes.split_at(bytes.len().min((piece_end - self.written) as usize));
+            self.file.write_all_at(now, self.written).on("write", &self.temporary)?;
+            (self.written, bytes) = (self.written + now.len() as u64, later);
+            if self.written == piece_end {
+                self.pieces.sync(&*self.file, &|| false).on("sync", &self.temporary)?;
+                self.synced = self.written;
+            }
         }
         Ok(())
     }

@@ -378,7 +378,9 @@ fn a_long_file_is_synced_after_every_8_mib() {
     let mut writer = store(&disk).create(&meta(5)).unwrap();
     let block = noise(1 << 20);
     for mib in 1..=9 {
+        let before = disk.ops();
         writer.push(&block).unwrap();
-        assert_eq!(!disk.has_unsynced(|_| true), mib == 8, "after {mib} MiB");
+        // The sync divides the eighth block into two writes.
+        assert_eq!(disk.ops() - before, if mib == 8 { 3 } else { 1 }, "after {mib} MiB");
     }
 }

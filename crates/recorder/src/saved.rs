@@ -4,6 +4,7 @@ use bytes::{Buf as _, TryGetError};
 use ostler_tree::{EndCause, EphemeralParent};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot, Zxid};
+use parking_lot::MutexGuard;
 
 use super::connection::{Connection, ConnectionHistory, Marks, SERVER_ENDED};
 use super::ended::Ended;
@@ -15,6 +16,8 @@ use crate::evidence::{Evidence, Finding};
 
 /// Version 1 has no findings, parents, evidence or notes. Version 2 has no kinds of clients.
 const VERSION: u8 = 3;
+/// A step takes a fraction of a millisecond.
+const SESSIONS_PER_STEP: usize = 512;
 
 /// Saved records cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,36 +37,52 @@ impl From<TryGetError> for LoadError {
 }
 
 impl Recorder {
-    /// Serializes all records except the stalls.
+    /// Serializes all records except the stalls. Calls must not overlap.
     pub fn save(&self, now: MonoTime) -> Vec<u8> {
-        let records = &mut *self.records.lock();
+        self.save_in_steps(now, || ())
+    }
+
+    /// Heartbeats need the lock, so it is released between the steps. Each session is saved as it is in its own step.
+    pub(super) fn save_in_steps(&self, now: MonoTime, mut between_steps: impl FnMut()) -> Vec<u8> {
+        let mut records = self.records.lock();
         records.has_unsaved_findings = false;
-        // This scans every connection, which is acceptable because saves are infrequent.
+        // This scans every connection, which is acceptable because the table is rarely full.
         if records.names.is_full() {
             records.drop_unused_names();
         }
-        let mut out = Vec::with_capacity(100 * (records.histories.len() + records.ended.len()));
-        out.push(VERSION);
-        out.extend_from_slice(&self.wall_ms(now).to_be_bytes());
-        put_count(&mut out, records.names.all().len());
-        for name in records.names.all() {
-            put_text(&mut out, name);
+        let live = Vec::from_iter(records.histories.keys().copied());
+        let mut past = Vec::from_iter(records.past.closed.iter().chain(&records.past.others).copied());
+        let mut histories = Section::after(Vec::with_capacity(100 * (live.len() + past.len())));
+        let mut notes = Section::after(Vec::new());
+        for step in live.chunks(SESSIONS_PER_STEP) {
+            MutexGuard::unlocked_fair(&mut records, &mut between_steps);
+            for &session in step {
+                let Some(history) = records.histories.get(&session) else {
+                    past.push(session);
+                    continue;
+                };
+                put_history(histories.begin(session), history);
+                records.notes.get(&session).inspect(|it| put_notes(notes.begin(session), it));
+            }
         }
-        put_count(&mut out, records.histories.len());
-        for (session, history) in &records.histories {
-            out.extend_from_slice(&session.0.to_be_bytes());
-            put_history(&mut out, history);
+        let mut ends = Section::after(histories.finish());
+        for step in past.chunks(SESSIONS_PER_STEP) {
+            MutexGuard::unlocked_fair(&mut records, &mut between_steps);
+            for (&session, ended) in step.iter().filter_map(|session| records.ended.get_key_value(session)) {
+                put_ended(ends.begin(session), ended);
+                records.notes.get(&session).inspect(|it| put_notes(notes.begin(session), it));
+            }
         }
-        put_count(&mut out, records.ended.len());
-        for session in records.past.oldest_first(&records.ended) {
-            out.extend_from_slice(&session.0.to_be_bytes());
-            put_ended(&mut out, &records.ended[&session]);
-        }
-        put_count(&mut out, records.notes.len());
-        for (session, notes) in &records.notes {
-            out.extend_from_slice(&session.0.to_be_bytes());
-            put_notes(&mut out, notes);
-        }
+        // The table has only grown since the first step.
+        let names = records.names.all().to_vec();
+        drop(records);
+        let mut head = vec![VERSION];
+        head.extend_from_slice(&self.wall_ms(now).to_be_bytes());
+        put_count(&mut head, names.len());
+        names.iter().for_each(|name| put_text(&mut head, name));
+        let mut out = ends.finish();
+        out.splice(..0, head);
+        out.extend(notes.finish());
         out
     }
 
@@ -103,6 +122,32 @@ impl Recorder {
         records.evict(&self.settings, None);
         *self.records.lock() = records;
         Ok(())
+    }
+}
+
+/// A count and that many records, each of one session.
+struct Section {
+    bytes: Vec<u8>,
+    start: usize,
+    count: u32,
+}
+
+impl Section {
+    fn after(mut bytes: Vec<u8>) -> Section {
+        let start = bytes.len();
+        put_count(&mut bytes, 0);
+        Section { bytes, start, count: 0 }
+    }
+
+    fn finish(mut self) -> Vec<u8> {
+        self.bytes[self.start..][..size_of::<u32>()].copy_from_slice(&self.count.to_be_bytes());
+        self.bytes
+    }
+
+    fn begin(&mut self, session: SessionId) -> &mut Vec<u8> {
+        self.count += 1;
+        self.bytes.extend_from_slice(&session.0.to_be_bytes());
+        &mut self.bytes
     }
 }
 

@@ -386,6 +386,21 @@ fn unused_identities_are_dropped_when_the_table_is_full() {
 }
 
 #[test]
+fn sessions_that_end_during_a_save_are_saved_once() {
+    let (old, new, mut steps) = (recorder(10_000), recorder(10_000), 0);
+    (1..=2_000).for_each(|session| connect(&old, session, 1, MonoTime(1_000)));
+    let saved = old.save_in_steps(MonoTime(3_000), || {
+        steps += 1;
+        if steps == 2 {
+            (1..=2_000).for_each(|session| end(&old, session, T0 + 500));
+        }
+    });
+    new.load(&saved).unwrap();
+    let records = new.records.lock();
+    assert_eq!((records.histories.len(), records.ended.len()), (512, 1_488));
+}
+
+#[test]
 fn saved_records_are_loaded_by_the_next_run() {
     let old = recorder(10);
     connect(&old, 1, 1, MonoTime(1_000));

@@ -77,7 +77,8 @@ pub fn session_id(server: Slot, boot: u32, number: u32) -> SessionId {
 /// All sessions, in the order of their ids, and the sum of their digests.
 #[derive(Default)]
 pub(crate) struct SessionTable {
-    rows: BTreeMap<SessionId, Session>,
+    /// Each with its digest, which every write replaces.
+    rows: BTreeMap<SessionId, (Session, u64)>,
     sum: u64,
     /// Present during a snapshot walk.
     pub(crate) stash: Option<SessionStash>,
@@ -87,7 +88,7 @@ pub(crate) struct SessionTable {
 
 impl SessionTable {
     pub(crate) fn get(&self, id: SessionId) -> Option<&Session> {
-        self.rows.get(&id)
+        self.rows.get(&id).map(|(row, _)| row)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -95,11 +96,11 @@ impl SessionTable {
     }
 
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (SessionId, &Session)> {
-        self.rows.iter().map(|(&id, row)| (id, row))
+        self.rows.iter().map(|(&id, (row, _))| (id, row))
     }
 
     pub(crate) fn from(&self, id: SessionId) -> impl Iterator<Item = (SessionId, &Session)> {
-        self.rows.range(id..).map(|(&id, row)| (id, row))
+        self.rows.range(id..).map(|(&id, (row, _))| (id, row))
     }
 
     /// Sum of the rows' digests.
@@ -110,34 +111,35 @@ impl SessionTable {
     /// Called before a row changes.
     fn keep_for_snapshot(&mut self, id: SessionId) {
         if let Some(stash) = &mut self.stash {
-            stash.keep(id, self.rows.get(&id));
+            stash.keep(id, self.rows.get(&id).map(|(row, _)| row));
         }
     }
 
     /// Adds or replaces a row.
     pub(crate) fn put(&mut self, id: SessionId, row: Session) {
         self.keep_for_snapshot(id);
-        self.sum = self.sum.wrapping_add(digest::of_session(id, &row));
-        if let Some(old) = self.rows.insert(id, row) {
-            self.sum = self.sum.wrapping_sub(digest::of_session(id, &old));
+        let digest = digest::of_session(id, &row);
+        self.sum = self.sum.wrapping_add(digest);
+        if let Some((_, old)) = self.rows.insert(id, (row, digest)) {
+            self.sum = self.sum.wrapping_sub(old);
         }
     }
 
     pub(crate) fn remove(&mut self, id: SessionId) {
         self.keep_for_snapshot(id);
         self.moved_since.remove(&id);
-        if let Some(old) = self.rows.remove(&id) {
-            self.sum = self.sum.wrapping_sub(digest::of_session(id, &old));
+        if let Some((_, old)) = self.rows.remove(&id) {
+            self.sum = self.sum.wrapping_sub(old);
         }
     }
 
     /// Changes a row in place, if there is one.
     pub(crate) fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
         self.keep_for_snapshot(id);
-        if let Some(row) = self.rows.get_mut(&id) {
-            let before = digest::of_session(id, row);
+        if let Some((row, digest)) = self.rows.get_mut(&id) {
             change(row);
-            self.sum = self.sum.wrapping_sub(before).wrapping_add(digest::of_session(id, row));
+            let before = std::mem::replace(digest, digest::of_session(id, row));
+            self.sum = self.sum.wrapping_sub(before).wrapping_add(*digest);
         }
     }
 

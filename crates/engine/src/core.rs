@@ -800,7 +800,8 @@ impl Core {
             self.begin_install(index, number);
         }
         let encode = |message: PeerMessage| (message.to(), PeerFrame::Consensus(message).encode());
-        let then_send: Vec<(NodeId, Bytes)> = output.persisted_messages.into_iter().map(encode).collect();
+        let mut persisted_messages = output.persisted_messages;
+        let then_send: Vec<(NodeId, Bytes)> = persisted_messages.drain(..).map(encode).collect();
         if needs_disk || (!then_send.is_empty() && !self.rounds.are_durable()) {
             self.rounds.sent(number, self.replicator.last().0, now);
             self.service.submitted(&entries, now);

@@ -659,7 +659,7 @@ impl Frontend {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn record_heartbeat(&mut self, id: ConnId, now: MonoTime) {
         if self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now) {
             self.record_watches(id);

@@ -986,6 +986,7 @@ impl Replica {
         });
     }
 
+    #[inline(always)]
     fn reply(&mut self, id: WriteId, mut verdict: Verdict) {
         if let Verdict::Applied { over_quota, .. } = &mut verdict {
             self.over_quota.append(over_quota);

@@ -580,6 +580,7 @@ impl Replicator {
     }
 
     /// Whether this node is the only member.
+    #[inline]
     pub fn is_alone(&self) -> bool {
         self.node.raft.prs().conf().learners().is_empty() && self.is_only_voter()
     }
@@ -723,6 +724,12 @@ impl Replicator {
         if !self.node.has_ready() && !self.can_apply_ahead() && !self.disk_probe.is_wanted() {
             return None;
         }
+        Some(self.take_output())
+    }
+
+    /// Most polls find nothing, and should not set up this function's frame.
+    #[inline(never)]
+    fn take_output(&mut self) -> Output {
         self.shorten_probes(0);
         let mut ready = self.node.ready();
         let number = ready.number();
@@ -780,7 +787,7 @@ impl Replicator {
         }
         self.node.advance_append_async(ready);
         self.set_election_timeout();
-        Some(Output {
+        Output {
             number,
             messages,
             install,
@@ -790,7 +797,7 @@ impl Replicator {
             persisted_messages,
             committed,
             confirmed,
-        })
+        }
     }
 
     /// Splits the messages into those to send now and those to send once this round is durable.
@@ -805,6 +812,9 @@ impl Replicator {
         at_once: Vec<Message>,
         when_durable: Vec<Message>,
     ) -> (Vec<PeerMessage>, Vec<PeerMessage>) {
+        if at_once.is_empty() && when_durable.is_empty() {
+            return Default::default();
+        }
         if let Some(asking) =
             when_durable.iter().find(|message| message.get_msg_type() == MessageType::MsgRequestVote)
         {

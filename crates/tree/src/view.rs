@@ -150,7 +150,7 @@ impl<'s> View<'s> {
     }
 
     /// The data. Null is not the same as empty.
-    #[inline]
+    #[inline(always)]
     pub fn data(&self, znode: ZnodeKey) -> Option<&'s [u8]> {
         if self.is_pinned() { self.pinned_data(znode) } else { self.tree.znodes.get(znode.0).data() }
     }
@@ -160,7 +160,7 @@ impl<'s> View<'s> {
         self.old(znode).and_then(OldZnode::data).unwrap_or_else(|| self.tree.znodes.get(znode.0).data())
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn stat(&self, znode: ZnodeKey) -> Stat {
         if self.is_pinned() { self.pinned_stat(znode) } else { self.tree.znodes.get(znode.0).stat() }
     }
@@ -185,7 +185,7 @@ impl<'s> View<'s> {
         self.acl(znode).shown_to(auth, self.skips_acl)
     }
 
-    #[inline]
+    #[inline(always)]
     fn acl(&self, znode: ZnodeKey) -> &'s AclList {
         self.old(znode).and_then(OldZnode::meta).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl)
     }

@@ -15,7 +15,7 @@ macro_rules! opcodes {
 
             /// The operation with this code. 0 (notification) and -1 (error) are not requests, so they are missing
             /// here.
-            #[inline]
+            #[inline(always)]
             pub fn from_code(code: i32) -> Option<OpCode> {
                 match code {
                     $($code => Some(OpCode::$name),)*

@@ -30,10 +30,15 @@ pub const MAX_BATCH_BYTES: usize = 1 << 20;
 /// microseconds.
 const LONG_COMMAND: u32 = 16 << 10;
 
+/// Bounds the unused capacity of a small entry that follows a large one.
+const MAX_ESTIMATE_BYTES: usize = 32 << 10;
+
 /// Collects commands into log entries of limited size.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
     open: Vec<u8>,
+    /// The size of the previous entry, as an estimate of the next. Commands arrive in short runs, and growing the buffer copies it.
+    previous_bytes: usize,
     count: u32,
     closed: VecDeque<(Vec<u8>, u32)>,
     appended: u64,
@@ -84,7 +89,8 @@ impl BatchBuilder {
                 self.close();
             }
             if self.open.is_empty() {
-                self.open.reserve(BATCH_HEADER + rest.len().min(scaled(MAX_BATCH_BYTES)));
+                self.open
+                    .reserve(BATCH_HEADER + rest.len().max(self.previous_bytes).min(scaled(MAX_BATCH_BYTES)));
                 self.open.resize(BATCH_HEADER, 0);
             }
             self.open.extend_from_slice(command);
@@ -173,6 +179,7 @@ impl BatchBuilder {
 
     fn close(&mut self) {
         if self.count > 0 {
+            self.previous_bytes = (self.open.len() - BATCH_HEADER).min(MAX_ESTIMATE_BYTES);
             self.closed.push_back((std::mem::take(&mut self.open), self.count));
             self.count = 0;
         }

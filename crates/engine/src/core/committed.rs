@@ -26,7 +26,7 @@ impl CommittedEntries {
     }
 
     pub(super) fn extend(&mut self, entries: Vec<LogEntry>) {
-        self.queue.extend(entries);
+        entries.into_iter().for_each(|entry| self.queue.push_back(entry));
     }
 
     /// Returns the entry to apply, which stays in the queue until it is [complete](Self::complete).

@@ -266,8 +266,8 @@ impl SessionReports {
             self.next_report = now + REPORT_MS;
             return;
         };
-        for (session, at) in self.touches.drain() {
-            leader.expiry.touch(session, at);
+        if !self.touches.is_empty() {
+            self.touches.drain().for_each(|(session, at)| leader.expiry.touch(session, at));
         }
         let heard_through = self.heard_through(now);
         leader.expiry.reported(replica.slot(), heard_through, now);

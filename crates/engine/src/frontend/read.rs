@@ -44,7 +44,7 @@ const UNDECODABLE: Stop = Stop::Refuse(ErrorCode::MarshallingError);
 impl Frontend {
     /// Decides whether the read that is next in order may be served now. Returns the pin of its connection's replay, if it must be
     /// served from that. Like a pipelined read, it then needs no barrier.
-    #[inline]
+    #[inline(always)]
     pub(super) fn admit_read(
         &self,
         cx: &RequestContext<'_>,

@@ -21,7 +21,7 @@ use crate::{ConnId, ConnToken};
 impl Frontend {
     /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
     /// state's zxid is in its connection's output.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn drain_inbox(&mut self, state: &State, now: MonoTime) {
         if self.inbox.is_waiting() {
             self.handle_publications(state, now);
@@ -30,6 +30,7 @@ impl Frontend {
         self.refresh_extensions(state, now);
     }
 
+    #[inline(never)]
     fn handle_publications(&mut self, state: &State, now: MonoTime) {
         for publication in self.inbox.take() {
             for item in publication.items {

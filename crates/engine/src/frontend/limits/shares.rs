@@ -66,7 +66,7 @@ impl Frontend {
     /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
     /// passes here, a streamed one with the start of its body. Without `state`, a request that depends on it gets
     /// [`Clearance::Wait`], and must be cleared again with it.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn clear_request(
         &mut self,
         id: ConnId,

@@ -94,7 +94,7 @@ impl Input<'_> {
 
 impl Head {
     /// Returns the head at the start of `input`, unless it is incomplete or its length is invalid.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn decode(input: &[u8], is_keeper: bool) -> Option<Head> {
         let (length, rest) = input.split_first_chunk()?;
         let (RequestHeader { xid, op }, _) = RequestHeader::decode(rest).ok()?;
@@ -152,7 +152,7 @@ impl Decoder {
     }
 
     /// Buffers the rest of the input. The memory of the part that was handled is freed.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn keep(&mut self, input: Input<'_>) {
         if !input.rest().is_empty() {
             self.buffer = if input.at == 0 { input.bytes.into_owned() } else { input.rest().to_vec() };

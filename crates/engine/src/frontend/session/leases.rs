@@ -57,7 +57,7 @@ impl Frontend {
     }
 
     /// Pauses or closes a connection that has input, unless its requests may be taken.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
         // The core may renew the lease at any moment, so it is read only once.
         match self.lease_state(id, now) {

@@ -157,6 +157,7 @@ impl Proposer {
         now: MonoTime,
     ) -> bool {
         self.group_commit.set_time(now.get() * 1_000);
+        self.group_commit.observe_log(replicator.durable(), replicator.committed());
         let is_due = self.group_commit.is_due(rounds.in_flight(), &self.batch);
         let may_propose = !self.batch.is_empty() && self.may_propose(replicator, rounds);
         let is_forced = std::mem::take(&mut self.must_propose);

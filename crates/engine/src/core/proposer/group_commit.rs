@@ -4,8 +4,13 @@
 //! those writes just miss the fsync. The clients then form two alternating groups, and every write waits for two
 //! fsyncs. So the leader leaves the disk idle until they are back, but only while it observes that nearly all commands
 //! arrive shortly after a round has become durable. A load whose commands arrive at their own pace is not delayed.
+//!
+//! With distant followers, the commit lags behind the leader's fsync by a round trip. The leader's clients then return one such lag
+//! after the fsync, and the followers' clients two.
 
 use std::collections::VecDeque;
+
+use ostler_types::LogIndex;
 
 use crate::codec::batch::BatchBuilder;
 
@@ -15,7 +20,9 @@ use crate::codec::batch::BatchBuilder;
 const SECOND_ROUND_BYTES: u64 = 8 << 10;
 /// With rounds that take longer than this, in microseconds, [`SECOND_ROUND_BYTES`] grows in proportion.
 const FAST_ROUND_US: u64 = 250;
-/// Upper bound of a wait, in microseconds, however slow the disk is.
+/// A shorter lag is mostly scheduling, and too irregular to predict arrivals.
+const MIN_LAG_US: u64 = 750;
+/// Upper bound of a window and of the lag, in microseconds, however slow the disk is.
 const MAX_WAIT_US: u64 = 10_000;
 /// The leader starts to wait when fewer than one in this many commands are late. Of commands that arrive at their own
 /// pace, at least one in four is late.
@@ -43,6 +50,17 @@ pub(crate) struct GroupCommit {
     round_us: u64,
     /// Time at which the last proposal became durable.
     durable_us: u64,
+    /// The same for the two before it, whose clients may still be returning.
+    earlier_us: [u64; 2],
+    /// An index whose commit is being timed, and the time at which it became durable.
+    timed: (LogIndex, Option<u64>),
+    /// Moving average of the time from there to the commit.
+    commit_us: u64,
+    /// That time if waiting for it pays, and otherwise 0.
+    lag_us: u64,
+    /// Number of durable commands whose clients are expected back, and the number in the last round.
+    away: u64,
+    last_round: u64,
     /// Number of commands that are not proposed yet, and the arrival time of the newest.
     waiting: u64,
     arrived_us: u64,
@@ -70,6 +88,12 @@ impl Default for GroupCommit {
             write_us: u64::MAX,
             round_us: 0,
             durable_us: 0,
+            earlier_us: [0; 2],
+            timed: Default::default(),
+            commit_us: 0,
+            lag_us: 0,
+            away: 0,
+            last_round: 0,
             waiting: 0,
             arrived_us: 0,
             populations: [0; 2],
@@ -95,6 +119,22 @@ impl GroupCommit {
         self.write_us = write_us;
     }
 
+    /// Measures the lag of commits.
+    #[inline]
+    pub(crate) fn observe_log(&mut self, durable: LogIndex, committed: LogIndex) {
+        if self.timed.1.is_none() && self.timed.0 != durable {
+            self.timed = (durable, Some(self.now_us));
+        }
+        // Another leader may have truncated the log.
+        if let Some(since_us) = self.timed.1.take_if(|_| committed >= self.timed.0.min(durable)) {
+            self.commit_us =
+                (7 * self.commit_us + (self.now_us - since_us).min(2 * self.commit_us + MIN_LAG_US)) / 8;
+            // With a longer lag, the leader's clients lose more than the others gain.
+            let pays = (MIN_LAG_US..=(self.round_us * 2 / 3).min(MAX_WAIT_US)).contains(&self.commit_us);
+            self.lag_us = if pays { self.commit_us } else { 0 };
+        }
+    }
+
     /// Returns whether `batch` should be proposed now, with `rounds` in flight to the disk. Call this whenever either has
     /// changed.
     pub(crate) fn is_due(&mut self, rounds: usize, batch: &BatchBuilder) -> bool {
@@ -112,7 +152,8 @@ impl GroupCommit {
         self.waiting = waiting;
         if arrived > 0 {
             self.arrived_us = self.now_us;
-            let is_early = self.now_us < self.window_end();
+            self.away = self.away.saturating_sub(arrived);
+            let is_early = self.is_in_window();
             *if is_early { &mut self.early } else { &mut self.late } += arrived;
         }
         if self.writing.len() > rounds {
@@ -120,8 +161,15 @@ impl GroupCommit {
             let took_us = (self.now_us - self.writing_since_us).min(self.write_us);
             // A stall must not pass for the disk's usual speed.
             self.round_us = (3 * self.round_us + took_us.min(4 * self.round_us + FAST_ROUND_US)) / 4;
+            self.earlier_us = [self.durable_us, self.earlier_us[0]];
+            let returning = if self.lag_us > 0 && self.now_us < self.window_end() {
+                self.away.min(self.last_round)
+            } else {
+                0
+            };
+            (self.away, self.last_round) = (returning + durable, durable);
             (self.durable_us, self.writing_since_us) = (self.now_us, self.now_us);
-            self.populations = [durable + waiting, self.populations[0]];
+            self.populations = [self.away + waiting, self.populations[0]];
             self.carried = waiting;
             self.classify_load();
         }
@@ -164,9 +212,29 @@ impl GroupCommit {
         self.populations[0].max(self.populations[1])
     }
 
-    /// A wait as long as a round would gain nothing.
+    /// Returns the length of the window after each lag. A wait as long as a round would gain nothing, and if the two windows covered
+    /// the round, no command would be late.
+    fn window_us(&self) -> u64 {
+        let both = self.round_us * 3 / 4;
+        both.saturating_sub(self.lag_us).max(both / 2).min(MAX_WAIT_US)
+    }
+
     fn window_end(&self) -> u64 {
-        self.durable_us + (self.round_us * 3 / 4).min(MAX_WAIT_US)
+        self.durable_us + 2 * self.lag_us + self.window_us()
+    }
+
+    fn is_in_window(&self) -> bool {
+        if self.lag_us == 0 {
+            return self.now_us < self.window_end();
+        }
+        // The lag is an average, so the windows begin somewhat earlier.
+        let now_us = self.now_us + (self.window_us() / 4).min(self.lag_us / 2);
+        let mut starts = self
+            .earlier_us
+            .iter()
+            .chain([&self.durable_us])
+            .flat_map(|at| [at + self.lag_us, at + 2 * self.lag_us]);
+        starts.any(|start| (start..start + self.window_us()).contains(&now_us))
     }
 
     fn is_majority_back(&self) -> bool {
@@ -175,7 +243,9 @@ impl GroupCommit {
 
     /// Clients that mix reads and writes return with a varying number of commands, so a pause ends the wait too.
     fn wait_end(&self) -> u64 {
-        let pause_end = self.arrived_us + self.arrived_us.saturating_sub(self.durable_us) / 2;
+        let return_us = self.durable_us + 2 * self.lag_us;
+        let pause_end =
+            self.arrived_us.max(return_us) + self.lag_us / 4 + self.arrived_us.saturating_sub(return_us) / 2;
         if self.is_majority_back() { pause_end.min(self.window_end()) } else { self.window_end() }
     }
 }

@@ -1,5 +1,7 @@
 //! Clients and a disk in virtual time.
 
+mod distant;
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 

@@ -97,11 +97,11 @@ fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
     }
     for (members, lines, reason) in [
         (3, "ostler.admins=ann:secret".to_owned(), "ostler.admins: expected"),
-        (1, String::new(), "no other member"),
+        (1, String::new(), "address of server 2"),
         (
             1,
             [2, 3].map(|id| format!("server.{}\n", ensemble.moved_member(id))).concat(),
-            "at other addresses",
+            "address of server 2",
         ),
         (3, format!("{METRICS_PORT}={}", ensemble.address(1).port()), "port"),
         (3, format!("{METRICS_PORT}={}", ensemble.address(2).port()), "in use"),
@@ -114,7 +114,7 @@ fn a_damaged_configuration_prevents_a_stop_and_a_rolling_change_does_not() {
     ensemble.configure(1, &MEMBERS, "");
     let renamed = fs::read_to_string(&file).unwrap().replace("=127.0.0.1:", "=localhost:");
     fs::write(&file, renamed).unwrap();
-    ensemble.wait_for_report(1, "could not start again", false);
+    ensemble.wait_for_report(1, "it could not", false);
     fs::write(ensemble.data_dir(1).join("myid"), "2").unwrap();
     assert_refused(&ensemble, 1, "its myid is now 2");
 

@@ -116,7 +116,8 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
         let current = server.metrics.certificates().get(audience)?.current();
         audience.regression(&next.as_ref()?.stores, &current.stores, &peers::own_hosts(server))
     };
-    let problem = match round.conflict(|| regression(Audience::Servers, servers)) {
+    let conflict = round.conflict(|| regression(Audience::Servers, servers));
+    let problem = match conflict.or_else(|| host::lines_conflict(server, &files.config)) {
         Some(cause) => Some(note(Kind::NextStart, "it could not rejoin after a restart", &cause)),
         None => regression(Audience::Clients, clients)
             .map(|cause| note(Kind::NextStart, "it might not serve after a restart", &cause)),

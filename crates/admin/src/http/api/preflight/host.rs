@@ -11,8 +11,6 @@ use ostler_datadir::recovery::{RecoveryError, directories};
 use ostler_engine::identity::{leads_to, share_address};
 use ostler_platform::listen::{self, PortUse};
 use ostler_storage::{RealDisk, stored_identity};
-use ostler_tree::ServerLines;
-use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
 use rustix::fs::Access;
 
@@ -27,32 +25,31 @@ pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Re
         Some(ensemble) if ensemble.server_id != own => {
             Err(format!("its myid is now {}; write {own} into that file", ensemble.server_id))
         }
-        Some(ensemble)
-            if server.config.ensemble.as_ref().is_some_and(|it| it.servers == ensemble.servers) =>
-        {
-            Ok(())
-        }
-        Some(ensemble) => check_lines(own, ensemble.servers.clone(), &server.state.membership().lines()),
+        Some(_) => Ok(()),
     }
 }
 
-/// A server whose lines do not lead to its members contacts only those lines. Another name of the same host still reaches a member.
-fn check_lines(own: ServerId, mut file: ServerLines, members: &ServerLines) -> Result<(), String> {
+/// Returns the reason why edited server lines would cut this server off. If they do not lead to the members, only they are dialed.
+pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Option<String> {
+    let (own, file, members) =
+        (server.recorder.server(), &next.ensemble.as_ref()?.servers, server.state.membership().lines());
+    if *file == server.config.ensemble.as_ref()?.servers || leads_to(own, file, &members) {
+        return None;
+    }
+    let mut voters =
+        members.iter().filter(|&(&id, member)| id != own && member.votes() && !member.has_wildcard());
+    let (id, _) = voters.find(|(id, member)| !file.get(id).is_some_and(|line| reaches(line, member)))?;
+    Some(format!(
+        "its server lines lack the present address of server {id}; correct them, or restart all servers together if they all move"
+    ))
+}
+
+/// Whether a line has the member's address, perhaps under another name.
+fn reaches(line: &ServerSpec, member: &ServerSpec) -> bool {
     let sockets = |line: &ServerSpec| -> BTreeSet<SocketAddr> {
         line.addresses.iter().flat_map(|it| (&*it.host, it.quorum_port).to_socket_addrs()).flatten().collect()
     };
-    for (id, member) in members {
-        if let Some(line) = file
-            .get_mut(id)
-            .filter(|line| !share_address(line, member) && !sockets(line).is_disjoint(&sockets(member)))
-        {
-            line.clone_from(member);
-        }
-    }
-    if leads_to(own, &file, members) {
-        return Ok(());
-    }
-    Err("its server lines name no other member, or most members at other addresses; correct them".to_owned())
+    share_address(line, member) || !sockets(line).is_disjoint(&sockets(member))
 }
 
 pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {

@@ -9,9 +9,11 @@
 //! Implements only the parts of the protocol that `ostler bench` needs: every session is accepted, replies echo the
 //! xid, and each operation gets a well-formed reply. Znodes with paths shorter than 16 bytes are reported missing, so
 //! that the benchmark finds no leftovers from an earlier run.
+//!
+//! With `--children`, all znodes share one list of children, and any create fires the watches on it.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use clap::Parser;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use ostler_limits::{DurableFile, FILE_BYTES, Replica, WriteTargets};
-use ostler_types::{ErrorCode, SessionId, Stat, Zxid};
+use ostler_types::{ErrorCode, EventType, SessionId, Stat, Xid, Zxid};
 use ostler_wire::frame::{DEFAULT_MAX_BUFFER, LENGTH_BYTES, Scan, scan};
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, Request, RequestHeader};
 
@@ -43,6 +45,9 @@ struct Arguments {
     /// Size of each znode's data in bytes.
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
+    /// Number of names of 36 bytes that getChildren returns. Uses one thread.
+    #[arg(long, conflicts_with_all = ["workers", "file", "second"])]
+    children: Option<u16>,
     /// Number of worker threads [default: the number of processors, at most 8].
     #[arg(long, conflicts_with_all = ["file", "second"])]
     workers: Option<usize>,
@@ -64,15 +69,16 @@ fn main() -> std::io::Result<()> {
     let third = arguments.third.map(Replica::connect).transpose()?;
     let mut targets = WriteTargets { file, second, third };
     let processors = || std::thread::available_parallelism().map_or(1, usize::from).min(8);
-    let workers = if targets.is_empty() { arguments.workers.unwrap_or_else(processors).max(1) } else { 1 };
+    let is_parallel = targets.is_empty() && arguments.children.is_none();
+    let workers = if is_parallel { arguments.workers.unwrap_or_else(processors).max(1) } else { 1 };
     let listener = TcpListener::bind(arguments.address)?;
     let mut handles: Vec<(Sender<std::net::TcpStream>, Arc<Waker>)> = Vec::new();
     for _ in 0..workers {
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
         let (sender, accepted) = channel();
-        let value = vec![b'v'; arguments.value_bytes];
-        let worker = Worker::new(poll, accepted, value, std::mem::take(&mut targets));
+        let znode = Znode::new(arguments.value_bytes, arguments.children);
+        let worker = Worker::new(poll, accepted, znode, std::mem::take(&mut targets));
         std::thread::spawn(move || worker.run());
         handles.push((sender, waker));
     }
@@ -91,6 +97,29 @@ fn main() -> std::io::Result<()> {
     Err(std::io::Error::other("a worker thread exited"))
 }
 
+/// The contents of every znode.
+struct Znode {
+    value: Vec<u8>,
+    /// The encoded list.
+    children: Option<Vec<u8>>,
+    /// Set from a create until the watches have fired.
+    has_new_child: bool,
+}
+
+impl Znode {
+    fn new(value_bytes: usize, children: Option<u16>) -> Znode {
+        let children = children.map(|count| {
+            let mut list = u32::from(count).to_be_bytes().to_vec();
+            for name in (0..count).map(|number| format!("{number:036}")) {
+                list.extend((name.len() as u32).to_be_bytes());
+                list.extend(name.bytes());
+            }
+            list
+        });
+        Znode { value: vec![b'v'; value_bytes], children, has_new_child: false }
+    }
+}
+
 struct Connection {
     stream: TcpStream,
     /// Set from a readiness event until the socket is drained.
@@ -100,6 +129,8 @@ struct Connection {
     is_connected: bool,
     /// Set when the connection is to be closed after its output is flushed.
     is_closing: bool,
+    /// The path of its watch on children.
+    watched: Option<String>,
     /// An incomplete frame.
     partial: Vec<u8>,
     out: Vec<u8>,
@@ -114,7 +145,7 @@ struct Worker {
     free: Vec<usize>,
     /// Connections with something to read.
     ready: VecDeque<usize>,
-    value: Vec<u8>,
+    znode: Znode,
     targets: WriteTargets,
     /// Requests read in this iteration, and the connections with replies to them.
     requests: Vec<u8>,
@@ -125,7 +156,7 @@ impl Worker {
     fn new(
         poll: Poll,
         accepted: Receiver<std::net::TcpStream>,
-        value: Vec<u8>,
+        znode: Znode,
         targets: WriteTargets,
     ) -> Worker {
         Worker {
@@ -134,7 +165,7 @@ impl Worker {
             connections: Vec::new(),
             free: Vec::new(),
             ready: VecDeque::new(),
-            value,
+            znode,
             targets,
             requests: Vec::new(),
             answered: Vec::new(),
@@ -168,12 +199,31 @@ impl Worker {
                 let Some(slot) = self.ready.pop_front() else { break };
                 self.read(slot, &mut scratch);
             }
+            if std::mem::take(&mut self.znode.has_new_child) {
+                self.fire_watches();
+            }
             if !self.answered.is_empty() {
                 self.targets.write(&self.requests).expect("failed to write to the disk or the other server");
                 self.requests.clear();
                 while let Some(slot) = self.answered.pop() {
                     self.flush(slot);
                 }
+            }
+        }
+    }
+
+    fn fire_watches(&mut self) {
+        for slot in 0..self.connections.len() {
+            if let Some(connection) = &mut self.connections[slot]
+                && let Some(path) = connection.watched.take()
+            {
+                ostler_wire::event::encode(
+                    &mut connection.out,
+                    Zxid(1),
+                    EventType::NodeChildrenChanged,
+                    &path,
+                );
+                self.flush(slot);
             }
         }
     }
@@ -196,6 +246,7 @@ impl Worker {
                 is_read_closed: false,
                 is_connected: false,
                 is_closing: false,
+                watched: None,
                 partial: Vec::new(),
                 out: Vec::new(),
                 sent: 0,
@@ -233,7 +284,7 @@ impl Worker {
                 } else {
                     self.ready.push_back(slot);
                 }
-                if connection.receive(&scratch[..count], &self.value).is_err() {
+                if connection.receive(&scratch[..count], &mut self.znode).is_err() {
                     self.end(slot);
                 } else if self.targets.is_empty() {
                     self.flush(slot);
@@ -280,14 +331,14 @@ impl Worker {
 struct ProtocolViolation;
 
 impl Connection {
-    fn receive(&mut self, bytes: &[u8], value: &[u8]) -> Result<(), ProtocolViolation> {
+    fn receive(&mut self, bytes: &[u8], znode: &mut Znode) -> Result<(), ProtocolViolation> {
         if self.partial.is_empty() {
-            let used = self.answer_all(bytes, value)?;
+            let used = self.answer_all(bytes, znode)?;
             self.partial.extend_from_slice(&bytes[used..]);
         } else {
             let mut held = std::mem::take(&mut self.partial);
             held.extend_from_slice(bytes);
-            let used = self.answer_all(&held, value)?;
+            let used = self.answer_all(&held, znode)?;
             held.drain(..used);
             self.partial = held;
         }
@@ -295,7 +346,7 @@ impl Connection {
     }
 
     /// Answers the complete frames in `bytes` and returns the number of bytes consumed.
-    fn answer_all(&mut self, bytes: &[u8], value: &[u8]) -> Result<usize, ProtocolViolation> {
+    fn answer_all(&mut self, bytes: &[u8], znode: &mut Znode) -> Result<usize, ProtocolViolation> {
         let mut used = 0;
         loop {
             let payload = match scan(&bytes[used..], DEFAULT_MAX_BUFFER) {
@@ -304,7 +355,7 @@ impl Connection {
                 Scan::Negative(_) | Scan::TooLong { .. } => return Err(ProtocolViolation),
             };
             if self.is_connected {
-                self.answer(payload, value)?
+                self.answer(payload, znode)?
             } else {
                 self.handshake(payload)?
             }
@@ -326,9 +377,34 @@ impl Connection {
         Ok(())
     }
 
-    fn answer(&mut self, payload: &[u8], value: &[u8]) -> Result<(), ProtocolViolation> {
+    /// Sends a reply, and copies only the part of `body` that the socket does not take.
+    fn reply_with_shared(&mut self, xid: Xid, body: &[u8]) {
+        let start = self.out.len();
+        drop(ReplyWriter::begin(&mut self.out, xid, Zxid(1), None));
+        let length = self.out.len() - start - LENGTH_BYTES + body.len();
+        self.out[start..][..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
+        let unsent = &self.out[self.sent..];
+        // The next flush finds a broken connection.
+        let count = self.stream.write_vectored(&[IoSlice::new(unsent), IoSlice::new(body)]).unwrap_or(0);
+        let of_body = count.saturating_sub(unsent.len());
+        self.sent += count - of_body;
+        self.out.extend_from_slice(&body[of_body..]);
+    }
+
+    fn answer(&mut self, payload: &[u8], znode: &mut Znode) -> Result<(), ProtocolViolation> {
         let (header, body) = RequestHeader::decode(payload).map_err(|_| ProtocolViolation)?;
         let op = OpCode::from_code(header.op).ok_or(ProtocolViolation)?;
+        if let Some(children) = &znode.children {
+            znode.has_new_child |= op == OpCode::Create;
+            if let Ok(Request::GetChildren { path, watch }) = Request::decode(op, body, Limits::default()) {
+                if watch {
+                    self.watched = Some(path.into_owned());
+                }
+                self.reply_with_shared(header.xid, children);
+                return Ok(());
+            }
+        }
+        let value = &znode.value;
         let path_bytes = body.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
         let is_missing = op == OpCode::GetData && path_bytes < SHORTEST_PATH;
         let error = is_missing.then_some(ErrorCode::NoNode);
@@ -364,8 +440,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ostler_types::Xid;
-    use ostler_wire::Response;
+    use ostler_wire::{Create, CreateForm, Response};
     use std::time::Duration;
 
     fn frame(stream: &mut std::net::TcpStream) -> Vec<u8> {
@@ -376,16 +451,15 @@ mod tests {
         payload
     }
 
-    #[test]
-    fn requests_are_answered_in_order_however_they_are_cut() {
+    /// Returns a connection to a new worker, the handshake to send, and the waker, whose drop would cancel its event.
+    fn connect(znode: Znode) -> (std::net::TcpStream, Vec<u8>, Waker) {
         let poll = Poll::new().unwrap();
         let waker = Waker::new(poll.registry(), WAKE).unwrap();
         let (sender, accepted) = channel();
-        let value = vec![b'v'; 100];
-        let worker = Worker::new(poll, accepted, value, WriteTargets::default());
+        let worker = Worker::new(poll, accepted, znode, WriteTargets::default());
         std::thread::spawn(move || worker.run());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let (stream, _) = listener.accept().unwrap();
         stream.set_nonblocking(true).unwrap();
@@ -402,6 +476,39 @@ mod tests {
             read_only: Some(false),
         }
         .encode(&mut bytes);
+        (client, bytes, waker)
+    }
+
+    #[test]
+    fn lists_are_complete_and_a_create_fires_their_watch() {
+        // Together they exceed the socket's buffers.
+        const LISTS: i32 = 8;
+        let (mut client, mut bytes, _waker) = connect(Znode::new(0, Some(20_000)));
+        for xid in 0..LISTS {
+            Request::GetChildren { path: "/a".into(), watch: true }.encode(Xid(xid), &mut bytes);
+        }
+        let create =
+            Create { form: CreateForm::Create, path: "/a/b".into(), data: None, acl: None, flags: 0 };
+        Request::Create(create).encode(Xid(LISTS), &mut bytes);
+
+        client.write_all(&bytes).unwrap();
+
+        frame(&mut client);
+        for xid in 0..LISTS {
+            let mut expected = Vec::new();
+            ReplyWriter::begin(&mut expected, Xid(xid), Zxid(1), None)
+                .strings((0..20_000).map(|number| format!("{number:036}")));
+            assert!(frame(&mut client) == expected[LENGTH_BYTES..], "list {xid}");
+        }
+        assert!(frame(&mut client).ends_with(b"/a/b"));
+        let mut event = Vec::new();
+        ostler_wire::event::encode(&mut event, Zxid(1), EventType::NodeChildrenChanged, "/a");
+        assert_eq!(frame(&mut client), event[LENGTH_BYTES..]);
+    }
+
+    #[test]
+    fn requests_are_answered_in_order_however_they_are_cut() {
+        let (mut client, mut bytes, _waker) = connect(Znode::new(100, None));
         let path = "/ostler-bench/d0000000/n0000001";
         Request::GetData { path: path.into(), watch: false }.encode(Xid(1), &mut bytes);
         Request::GetData { path: "/ostler-bench".into(), watch: false }.encode(Xid(2), &mut bytes);

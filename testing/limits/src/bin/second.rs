@@ -22,5 +22,9 @@ fn main() -> std::io::Result<()> {
     let mut file = DurableFile::create(&arguments.file, FILE_BYTES)?;
     let listener = TcpListener::bind(arguments.address)?;
     println!("listening on {}", listener.local_addr()?);
-    serve(listener.accept()?.0, &mut file)
+    match serve(listener.accept()?.0, &mut file) {
+        // `echo` ends without reading the last acknowledgement of its third server.
+        Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => Ok(()),
+        other => other,
+    }
 }

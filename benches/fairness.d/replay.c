@@ -4,7 +4,9 @@
  *
  *   flood     repeats the frames as fast as they are answered
  *   quiet     sends the next frame every 2.5 ms on one connection, and reports the latencies, each with its operation
+ *   random    like quiet, but at random times (a Poisson process), with OUTSTANDING as the mean number per second
  *   watch     sends the frames once, and counts watch events
+ *   herd      sends the frames once and again after each watch event, and counts the replies
  *   sessions  opens and closes sessions
  *
  * Prints "ready" when all sessions exist. Each line on stdin is answered with the figures since the previous one, as JSON. At the
@@ -13,6 +15,7 @@
 #include <err.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <math.h>
 #include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -41,7 +44,7 @@ struct connection {
     long bytes_read;
 };
 
-static enum { FLOOD, QUIET, WATCH, SESSIONS } mode;
+static enum { FLOOD, QUIET, RANDOM, WATCH, HERD, SESSIONS } mode;
 static const unsigned char *frames;
 static long starts[MAX_FRAMES + 1], frame_count, outstanding, completed, failed, lost, handshakes, live;
 static struct sockaddr_in source = {.sin_family = AF_INET}, server = {.sin_family = AF_INET};
@@ -62,6 +65,17 @@ static int int_at(const unsigned char *bytes) {
 }
 
 static long min(long a, long b) { return a < b ? a : b; }
+
+static bool is_timed(void) { return mode == QUIET || mode == RANDOM; }
+
+static bool is_watching(void) { return mode == WATCH || mode == HERD; }
+
+static void set_timer(int timer) {
+    /* Zero would stop the timer. */
+    long ns = mode == RANDOM ? 1 - log(1 - drand48()) * 1e9 / outstanding : mode == QUIET ? INTERVAL_NS : 5e9;
+    struct timespec interval = {ns / 1000000000, ns % 1000000000};
+    timerfd_settime(timer, 0, &(struct itimerspec){interval, interval}, NULL);
+}
 
 static void poll_for(int descriptor, uint32_t events, void *owner) {
     if (epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &(struct epoll_event){events, {.ptr = owner}})) err(1, "epoll_ctl");
@@ -95,7 +109,7 @@ static void send_requests(struct connection *c) {
         return;
     }
     if (mode == FLOOD && !stopping) c->issued = c->answered + outstanding;
-    if (mode == WATCH) c->issued = frame_count;
+    if (is_watching() && !c->issued) c->issued = frame_count;
     long size = starts[frame_count], due = c->issued / frame_count * size + starts[c->issued % frame_count];
     while (c->bytes_sent < due) {
         long at = c->bytes_sent % size;
@@ -119,7 +133,8 @@ static void count_reply(struct connection *c) {
         handshakes++;
         return;
     }
-    if (xid == EVENT_XID && mode != QUIET) completed++;
+    if (xid == EVENT_XID && mode == HERD) c->issued += frame_count;
+    else if (xid == EVENT_XID && !is_timed()) completed++;
     if (xid == EVENT_XID || xid == PING_XID) return;
     if (c->state == CLOSING) {
         hang_up(c);
@@ -127,7 +142,7 @@ static void count_reply(struct connection *c) {
         const unsigned char *request = frames + starts[c->answered % frame_count];
         if (xid != int_at(request + 4)) errx(1, "received the reply to request %d, expected %d", xid, int_at(request + 4));
         if (!error && int_at(request + 8) == MULTI && int_at(c->head + 20) == -1) error = -1;
-        if (mode == QUIET) sample(completed, c->answered);
+        if (is_timed()) sample(completed, c->answered);
         c->answered++;
     }
     if (error) failed++, last_error = error;
@@ -161,14 +176,15 @@ static void read_replies(struct connection *c, bool until_end) {
 
 static void tick(struct connection *c) {
     if (c->state != OPEN || stopping) return;
-    if (mode == WATCH) send(c->socket, PING, sizeof PING, MSG_NOSIGNAL);
-    if (mode == QUIET && c->issued - c->answered < outstanding) sent_at[c->issued++ % MAX_SAMPLES] = now();
+    if (is_watching()) send(c->socket, PING, sizeof PING, MSG_NOSIGNAL);
+    if (mode == RANDOM || (mode == QUIET && c->issued - c->answered < outstanding)) sent_at[c->issued++ % MAX_SAMPLES] = now();
     send_requests(c);
 }
 
 static void report(const struct connection *first, double seconds) {
-    printf("{\"rate\":%f,\"failed\":%ld,\"error\":%d,\"lost\":%ld,\"latencies_ms\":[", completed / seconds, failed, last_error, lost);
-    if (mode == QUIET) {
+    printf("{\"completed\":%ld,", completed);
+    printf("\"rate\":%f,\"failed\":%ld,\"error\":%d,\"lost\":%ld,\"latencies_ms\":[", completed / seconds, failed, last_error, lost);
+    if (is_timed()) {
         /* An unanswered request counts with its age, or else starvation would improve the figures. */
         for (long i = first->answered; i < first->issued; i++) sample(completed++, i);
         for (long i = 0; i < min(completed, MAX_SAMPLES); i++) printf("%s[%d,%.3f]", i ? "," : "", operations[i], latencies[i] * 1e3);
@@ -189,7 +205,7 @@ static void load_frames(const char *name) {
 }
 
 int main(int argc, char **argv) {
-    static const char *MODES[] = {"flood", "quiet", "watch", "sessions"};
+    static const char *MODES[] = {"flood", "quiet", "random", "watch", "herd", "sessions"};
     if (argc != 7) errx(2, "usage: replay MODE FRAMES_FILE SOURCE_ADDRESS PORT CONNECTIONS OUTSTANDING");
     while (strcmp(argv[1], MODES[mode]))
         if (mode++ == SESSIONS) errx(2, "unknown mode %s", argv[1]);
@@ -206,8 +222,8 @@ int main(int argc, char **argv) {
     poller = epoll_create1(0);
     poll_for(STDIN_FILENO, EPOLLIN, NULL);
     int timer = timerfd_create(CLOCK_MONOTONIC, 0);
-    struct timespec interval = mode == QUIET ? (struct timespec){0, INTERVAL_NS} : (struct timespec){5, 0};
-    timerfd_settime(timer, 0, &(struct itimerspec){interval, interval}, NULL);
+    srand48(getpid() * 2654435761L);
+    set_timer(timer);
     poll_for(timer, EPOLLIN, &timer);
 
     double since = now();
@@ -225,6 +241,7 @@ int main(int argc, char **argv) {
             if (events[i].data.ptr == &timer) {
                 if (read(timer, &input, sizeof input) > 0 && ready)
                     for (long j = 0; j < count; j++) tick(&connections[j]);
+                if (mode == RANDOM) set_timer(timer);
             } else if (c) {
                 if (events[i].events != EPOLLOUT) read_replies(c, events[i].events & EPOLLRDHUP);
                 if (ready) send_requests(c);

@@ -36,7 +36,7 @@ class ThrottledError(toolchain.SetupError):
 
 def _generator() -> Path:
     def build(directory: Path) -> None:
-        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", SOURCE, "-o", directory / "replay"])
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", SOURCE, "-o", directory / "replay", "-lm"])
 
     return Path(toolchain.once(WORK / "generator", SOURCE.read_text(), build)) / "replay"
 
@@ -108,7 +108,8 @@ class Clients(contextlib.ExitStack):
         super().__init__()
         self.generators: list[Generator] = []
 
-    def _start(self, mode: str, requests: list[floods.Request], *arguments: str | int) -> Generator:
+    def start(self, mode: str, requests: list[floods.Request], *arguments: str | int) -> Generator:
+        """Starts a generator, and returns once it has its sessions. `replay.c` describes the modes and arguments."""
         binary, file = _generator(), WORK / f"frames-{next(NUMBERS)}"
         log = file.with_suffix(".log")
         file.write_bytes(floods.frames(requests))
@@ -127,7 +128,7 @@ class Clients(contextlib.ExitStack):
     def watch(self, path: str, port: int, source: str, sessions: int) -> None:
         """Starts sessions that watch a znode."""
         if sessions:
-            self._start("watch", [floods.watch(path)], source, port, sessions, 1)
+            self.start("watch", [floods.watch(path)], source, port, sessions, 1)
 
     def flood(self, flood: floods.Flood, kind: str, top: str, ports: list[int], source: str) -> list[Generator]:
         """Starts a flood below the znode `top`, with one generator for each server."""
@@ -141,22 +142,27 @@ class Clients(contextlib.ExitStack):
         started = []
         for index, (port, script) in enumerate(zip(ports, scripts)):
             connections = max(1, (flood.connections + index) // len(ports))
-            started.append(self._start(flood.mode, script.repeated, source, port, connections, flood.outstanding))
+            started.append(self.start(flood.mode, script.repeated, source, port, connections, flood.outstanding))
             started[-1].requests_per_unit = len(script.repeated) if flood.counts_passes else 1
         return started
 
     def quiet(self, path: str, port: int, source: str, outstanding: int) -> Generator:
         """Starts one session that writes a znode, and then reads and watches it four times."""
-        return self._start("quiet", [floods.write(path), *[floods.read(path, watches=True)] * 4], source, port, 1, outstanding)
+        return self.start("quiet", [floods.write(path), *[floods.read(path, watches=True)] * 4], source, port, 1, outstanding)
 
     def measure(self, seconds: float) -> None:
         """Warms up for a quarter of the time, and then renews the figures of all generators."""
         for duration in (seconds / 4, seconds):
             time.sleep(duration)
-            for generator in self.generators:
-                generator.program.go_on()
-            for generator in self.generators:
-                generator.figures = json.loads(generator.program.hear())
+            self.renew()
+
+    def renew(self) -> int:
+        """Fetches each generator's figures since the last call. Returns the number of replies in that time."""
+        for generator in self.generators:
+            generator.program.go_on()
+        for generator in self.generators:
+            generator.figures = json.loads(generator.program.hear())
+        return sum(generator.figures["completed"] for generator in self.generators)
 
     def set_paused(self, *, paused: bool) -> None:
         """Suspends or continues the generators. Their sessions survive for 30 s."""

@@ -13,13 +13,14 @@ SOURCE = Path(__file__).with_suffix(".c")
 DELAYS_MS = (0, 2, 10)
 
 
-def library() -> Path:
-    """Compiles the preloaded library if its source has changed."""
+def library(source: Path = SOURCE) -> Path:
+    """Compiles a preloaded library if its source has changed."""
+    name = f"{source.stem}.so"
 
     def build(directory: Path) -> None:
-        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", "-shared", "-fPIC", SOURCE, "-o", directory / "slow_disk.so"])
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", "-shared", "-fPIC", source, "-o", directory / name])
 
-    return Path(toolchain.once(toolchain.WORK / "slow-disk", SOURCE.read_text(), build)) / "slow_disk.so"
+    return Path(toolchain.once(toolchain.WORK / source.stem.replace("_", "-"), source.read_text(), build)) / name
 
 
 class SlowDisk:
@@ -29,9 +30,9 @@ class SlowDisk:
         self.control = directory / "slow-disk"
         self.control.write_bytes(bytes(8))
 
-    def command(self, words: list[str]) -> list[str]:
-        """The same command on this disk."""
-        return ["env", f"LD_PRELOAD={library()}", f"SLOW_DISK_CONTROL={self.control}", *words]
+    def command(self, words: list[str], *more: Path) -> list[str]:
+        """The same command on this disk, with any further preloaded libraries."""
+        return ["env", f"LD_PRELOAD={':'.join(map(str, (library(), *more)))}", f"SLOW_DISK_CONTROL={self.control}", *words]
 
     def delay(self, milliseconds: int) -> None:
         """Adds this time to every later fsync and fdatasync."""

@@ -5,6 +5,7 @@ import re
 import shlex
 import shutil
 import threading
+import time
 from pathlib import Path
 
 import etcd
@@ -128,6 +129,12 @@ class Rig:
             server.wait_until_it_serves()
         if self.disk:
             self.disk.verify(self.address)
+
+    def with_compiler_cores(self, load):
+        """Runs a load, and adds to its report how many cores the compilers of the JVMs used meanwhile."""
+        begun, compiled = time.monotonic(), self.compiler_seconds
+        report = load()
+        return {**report, "compiler_cores": (self.compiler_seconds - compiled) / (time.monotonic() - begun)}
 
     def delay_fsync(self, milliseconds):
         """Adds this time to every later fsync. The rig must be `slow`."""

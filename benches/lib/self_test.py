@@ -11,13 +11,14 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), *(str(HERE.parent.parent / "compat" / name) for name in ("lib", "golden"))]
 
 import client_workloads  # noqa: E402
+import conditions  # noqa: E402
 import disk_tables  # noqa: E402
 import jute  # noqa: E402
 import manual  # noqa: E402
 import recording  # noqa: E402
+import side_by_side  # noqa: E402
 import tables  # noqa: E402
 import workloads  # noqa: E402
-import side_by_side  # noqa: E402
 
 REPORT = {"operations_per_second": 1234.5, "latency_us": {"p99": 7, "p99.9": 9}, "rounds": [{"s": 1}, {"s": 2}, {"s": 6}],
           "server_process": None}
@@ -207,21 +208,20 @@ class Recording(unittest.TestCase):
         self.assertEqual({file.stem for file in workloads.PROFILES.iterdir()}, set(workloads.APPLICATIONS))
 
 
-class WriteAlone(unittest.TestCase):
+class SideBySide(unittest.TestCase):
     def test_ratios_are_those_of_the_same_round(self):
         def report(rate, p50, cpu):
             return {"operations_per_second": rate, "latency_us": {"p50": p50}, "server_process": {"cpu_us_per_operation": cpu}}
 
-        measured = side_by_side.Measured((side_by_side.LIMIT, side_by_side.ZOOKEEPER))
-        row = side_by_side.ROWS[0]
-        measured.reports = {
+        row = conditions.ROWS[0]
+        measured = {
             (row, side_by_side.LIMIT): [report(1000, 100, 10), report(100, 1000, 10), report(1000, 100, 10)],
             (row, side_by_side.ZOOKEEPER): [report(500, 200, 90)] * 3,
             # The second round was slow for everybody.
             (row, side_by_side.OURS): [report(900, 120, 60), report(90, 1200, 60), report(900, 150, 60)]}
-        rate, p50, cpu = measured.lines()[2:]
-        self.assertEqual(rate, "| one server, 1 x 1 | operations/s | 1,000 | - | 500 | 900 | 0.90 | 1.80 |")
-        self.assertEqual(p50, "|  | p50, µs | 100 | - | 200 | 150 | 1.20 | 0.75 |")
+        rate, p50, cpu = side_by_side.table(measured).splitlines()[2:]
+        self.assertEqual(rate, "| writes, one session | operations/s | 1,000 | 500 | 900 | 0.90 | 1.80 |")
+        self.assertEqual(p50, "|  | p50, µs | 100 | 200 | 150 | 1.20 | 0.75 |")
         self.assertTrue(cpu.endswith("| 6.00 | 0.67 |"), cpu)
 
 

@@ -200,8 +200,9 @@ WRITES = (
     Figure("p50, µs", "latency_us.p50"),
     Figure("server CPU, µs/operation", "server_process.cpu_us_per_operation", 1, judged=False),
 )
+OPENED = Figure("opened/s", "opened_per_second")
 SESSIONS = (
-    Figure("opened/s", "opened_per_second"),
+    OPENED,
     Figure("server CPU, µs/session", "server_process.cpu_us_per_session_opened", judged=False),
 )
 LATENCY = (Figure("p50, ms", "latency_us.p50", 1, 1e-3), P99)

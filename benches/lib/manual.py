@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Any
 
+import conditions
 import rigs
+import side_by_side as limits
 import tables
 import workloads
 from disk_tables import P99, Reports, markdown, median, unmarked
 from workloads import RATE, Workload
 
 THREE, ONE, ETCD = "manual-three", "manual-one", "manual-etcd"
+LIMITS = "manual-limits"
 DELAYS_MS = (0, 2)
 SECONDS = 3
 
@@ -33,6 +37,8 @@ CLOSE = ("one-request/set-16x1", "applications/curator-locks", "large/100B", "la
 # This load is also a point of the plot.
 ON_CURVE = "disk/one-request/set-16x1/0ms"
 PEERS = ("peers/set-1x1", "peers/set-16x16", "peers/get-1x1", "peers/get-16x16")
+# Rows of `benches/limits`, by their names in the results.
+CONDITIONS = {f"limits/{row.name}": row for row in conditions.ROWS if row.setup != conditions.THREE}
 
 
 def all_workloads(seconds: float) -> list[Workload]:
@@ -83,22 +89,38 @@ def plot(points: list[Workload], reports: Reports) -> str:
     return "\n\n".join([link, *notes])
 
 
-def ahead(every: list[Workload], reports: Reports) -> str:
+def beside_limits(measured: limits.Measured) -> str:
+    """The section with the rows of `benches/limits`."""
+    return (
+        "## Compared with the machine's limits\n\n"
+        "The *limit* is a [minimal server](../../benches/README.md#machine-limits) with one thread and no tree. Unless a row says\n"
+        "otherwise, there is one server, and each session has one write in flight. The capped disk writes\n"
+        f"{conditions.DISK_BYTES_PER_SECOND / 1e6:.0f} MB/s. The three distant servers have a round trip of "
+        f"{conditions.DISTANT.round_trip_ms} ms and an fsync of {conditions.DISTANT.fsync_ms} ms, and their limit is\n"
+        f"a lone write at the leader. ZooKeeper has its default heap here, and its last repetition counts.\n\n{limits.table(measured)}"
+    )
+
+
+def ahead(every: list[Workload], reports: Reports, measured: limits.Measured) -> str:
     """Every rate and p99 in which a peer is better than Ostler. Values that are printed alike are a tie."""
-    rows, compared, total = [], 0, 0
+    pairs = []
     for count in tables.SERVERS:
         for workload in (workload for workload in every if count in workload.servers):
             load = f"{tables.SERVERS[count]}{f', +{workload.fsync_ms} ms' if workload.fsync_ms else ''}: {workload.label}"
-            _, peer = workload.kinds
             both = [reports.get((workload.name, count, kind), []) for kind in workload.kinds]
-            # In ms, the p99 of small requests needs two digits to show a difference.
-            for figure, sign in ((RATE, 1), (replace(P99, digits=2), -1)):
-                ours, theirs = (median(figure, found) for found in both)
-                total += 1
-                if ours is not None and theirs is not None:
-                    compared += 1
-                    if sign * theirs > sign * ours and tables.number(figure, theirs) != tables.number(figure, ours):
-                        rows.append([load, figure.name, rigs.NAMES[peer].split()[0], *(tables.cell(figure, found) for found in both)])
+            pairs += [(load, figure, workload.kinds[1], both) for figure in (RATE, P99)]
+    for row in dict.fromkeys(row for row, _ in measured):
+        both = [measured.get((row, name), []) for name in (limits.OURS, limits.ZOOKEEPER)]
+        pairs += [(row.label, figure, "zookeeper", both) for figure in (RATE, conditions.OPENED, P99) if figure in row.figures]
+    rows, compared, total = [], 0, len(pairs)
+    for load, shown, peer, both in pairs:
+        # In ms, the p99 of small requests needs two digits to show a difference.
+        figure, sign = (replace(P99, digits=2), -1) if shown == P99 else (shown, 1)
+        ours, theirs = (median(figure, found) for found in both)
+        if ours is not None and theirs is not None:
+            compared += 1
+            if sign * theirs > sign * ours and tables.number(figure, theirs) != tables.number(figure, ours):
+                rows.append([load, figure.name, rigs.NAMES[peer].split()[0], *(tables.cell(figure, found) for found in both)])
     text = f"The run compared {compared} rates and p99 latencies, including those in the plot. A peer was better in {len(rows) or 'none'}."
     if compared < total:
         text += f" Another {total - compared} could not be measured."
@@ -118,17 +140,29 @@ def run(results: dict[str, Any]) -> str:
     )
 
 
+def page(text: str, made: dict[str, str]) -> str:
+    """The page with these tables. It has the section on the limits only if the run measured them."""
+    begin, end, following = f"<!-- compare:{LIMITS} -->", f"<!-- /compare:{LIMITS} -->\n\n", "## Where a peer is ahead"
+    text = re.sub(f"{begin}.*{end}", "", text, flags=re.DOTALL)
+    return str(tables.put(text.replace(following, begin + end + following) if LIMITS in made else text, made))
+
+
 def made_tables(results: dict[str, Any]) -> dict[str, str]:
     """Markdown by the name of its markers. A load without results has dashes."""
     every = all_workloads(results["options"]["seconds"])
     reports: Reports = {}
     for row in results["rows"]:
         reports.setdefault((row["workload"], row["servers"], row["kind"]), []).append(row["report"])
+    measured: limits.Measured = {}
+    if any(name in CONDITIONS for name, _, _ in reports):
+        kinds = (limits.LIMIT, limits.ZOOKEEPER, limits.OURS)
+        measured = {(row, kind): reports.get((name, row.setup.servers, kind), []) for name, row in CONDITIONS.items() for kind in kinds}
     return {
         "manual-run": run(results),
         THREE: side_by_side([workload for workload in every if workload.table == THREE], 3, reports),
         ONE: side_by_side([workload for workload in every if 1 in workload.servers], 1, reports),
         "manual-plot": plot([workload for workload in every if workload.curve], reports),
         ETCD: side_by_side([workload for workload in every if workload.table == ETCD], 3, reports),
-        "manual-ahead": ahead(every, reports),
+        **({LIMITS: beside_limits(measured)} if measured else {}),
+        "manual-ahead": ahead(every, reports, measured),
     }

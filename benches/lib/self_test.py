@@ -125,7 +125,17 @@ class Manual(unittest.TestCase):
         return manual.made_tables(results(*rows))
 
     def test_the_page_has_the_markers_of_exactly_these_tables(self):
-        self.assertEqual(re.findall(r"<!-- compare:(\S+) -->", tables.PAGE.read_text()), list(self.made()))
+        self.assertEqual(re.findall(r"<!-- compare:(\S+) -->", manual.page(tables.PAGE.read_text(), {})), list(self.made()))
+
+    def test_the_limits_are_on_the_page_if_they_were_measured(self):
+        p99 = {side_by_side.LIMIT: 1000, side_by_side.ZOOKEEPER: 2000, side_by_side.OURS: 3000}
+        made = manual.made_tables(results(*(row(kind, {"latency_us": {"p99": us}}, "limits/capped-10kB") for kind, us in p99.items())))
+        page = manual.page(tables.PAGE.read_text(), made)
+        self.assertIn("| p99, ms | 1.0 | 2.0 | 3.0 | 3.00 | 1.50 |", page)
+        self.assertIn("| server CPU, µs/watcher | – | – | – |", page)
+        self.assertIn("of 10 kB | p99, ms | ZooKeeper | 3.00 | 2.00 |", page)
+        self.assertEqual(manual.page(page, made), page)
+        self.assertNotIn(manual.LIMITS, manual.page(page, self.made()))
 
     def test_zookeeper_is_warmed_up_for_every_load(self):
         self.assertEqual(len({workload.name for workload in self.EVERY}), len(self.EVERY))

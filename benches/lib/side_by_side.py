@@ -31,7 +31,8 @@ COLUMNS = (LIMIT, THREE_FILES, ZOOKEEPER, BEFORE, OURS)
 
 WORK = toolchain.WORK / "limits"
 # A JVM compiles what is run often.
-WARM_UP = ("throughput", "--mix", "set", "--sessions", 16, "--outstanding", 16, "--seconds", 10)
+WARM_UP = ("throughput", "--mix", "set", "--sessions", 16, "--outstanding", 16)
+WARM_UP_S_PER_JVM = 10
 # Of a load while a JVM is still compiling. The last one counts anyway, and is marked.
 ATTEMPTS = 5
 
@@ -158,7 +159,7 @@ class Host:
             server.command[:1] = [*self.prefix, str(binary or server.command[0])]
         rig.start()
         if kind == "zookeeper":
-            generator.report(*WARM_UP, "--server", rig.address)
+            generator.report(*WARM_UP, "--seconds", WARM_UP_S_PER_JVM * self.setup.servers, "--server", rig.address)
         return Contender(rig.pids, [server.port for server in rig.servers], rig)
 
 

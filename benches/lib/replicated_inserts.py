@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import importlib.util
 import shutil
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -57,18 +56,15 @@ def replica(directory: Path, address: str) -> Iterator[Any]:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def insert(server: Any, inserts: int) -> list[float]:
-    """Runs the inserts and checks that all rows arrived. Returns the duration of each, in seconds."""
+def insert(server: Any, inserts: int) -> None:
+    """Runs the inserts and checks that all rows arrived."""
 
-    def one(number: int) -> float:
+    def one(number: int) -> None:
         rows = "".join(f"{row}\n" for row in range(number * ROWS, (number + 1) * ROWS))
-        begun = time.monotonic()
         server.query(f"INSERT INTO t{number % TABLES} FORMAT TabSeparated", rows)
-        return time.monotonic() - begun
 
     with ThreadPoolExecutor(THREADS) as pool:
-        durations = list(pool.map(one, range(inserts)))
+        list(pool.map(one, range(inserts)))
     rows = sum(int(server.query(f"SELECT count() FROM t{table}")) for table in range(TABLES))
     if rows != inserts * ROWS:
         raise toolchain.SetupError(f"ClickHouse has {rows} rows after {inserts} inserts of {ROWS}")
-    return durations

@@ -10,7 +10,6 @@ sys.dont_write_bytecode = True
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), *(str(HERE.parent.parent / "compat" / name) for name in ("lib", "golden"))]
 
-import client_workloads  # noqa: E402
 import conditions  # noqa: E402
 import disk_tables  # noqa: E402
 import jute  # noqa: E402
@@ -74,13 +73,6 @@ class Tables(unittest.TestCase):
         self.assertEqual(tables.measured({1: same, 3: same}), "Measured d (x), 3 rounds.")
         self.assertEqual(tables.measured({1: same, 3: {("e", "y"): 1}}),
                          "Measured: one server d (x), 3 rounds; three servers e (y), 1 round.")
-
-    def test_clients_beside_each_other(self):
-        measured = {**results(), "server": "Ostler", "options": {"rounds": 1, "seconds": 1.0, "quick": True}, "rows": [
-            {"workload": "requests/get-1", "client": "c", "round": 1, "report": {"operations_per_second": 1234.5}}]}
-        made = client_workloads.made_tables(measured)
-        self.assertEqual(set(made), {"clients-machine", "clients-requests"})
-        self.assertIn("| get, 1 in flight | operations/s | – | – | 1,234 |", made["clients-requests"])
 
     def test_tables_go_between_their_markers(self):
         text = "a\n<!-- compare:x -->\nold\n<!-- /compare:x -->\nb\n"

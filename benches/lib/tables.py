@@ -132,19 +132,6 @@ def with_notes(lines):
     return "\n".join(lines) + ("\n\n" + "  \n".join(notes) if notes else "")
 
 
-def computer(of):
-    """What all was measured on, in words."""
-    return (f"**Machine**: {of['cores']} cores, {of['memory_gib']} GiB, {of['filesystem']}, Linux "
-            f"{of['kernel']}{', ' * bool(of['java'])}{of['java']}")
-
-
-def machine(results):
-    """The same, and how, of a run that measured everything."""
-    of, options = results["machine"], results["options"]
-    return (f"{computer(of)}. {of['cpu']}. {of['date']}, revision {of['revision']}. Medians of {options['rounds']} rounds, "
-            f"loads of {options['seconds']:g} s.")
-
-
 def show(lines, rounds):
     """Prints a table that has just been measured."""
     of = this_machine()

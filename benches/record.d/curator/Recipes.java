@@ -16,7 +16,7 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryNTimes;
 
 /**
- * What benches/clients has Curator do, the same as `clients-load`:
+ * The loads of Curator that benches/record records:
  *
  * <pre>
  * Recipes contend lock|election HOST:PORT CONTENDERS SESSIONS ROUNDS HOLD_MS

@@ -64,35 +64,71 @@ impl Finding {
 
 /// Examines the merged session list of an ensemble. Leaks come first, the largest of each kind at its head.
 pub fn findings(sessions: &[Listed], now_ms: i64) -> Vec<Finding> {
-    let mut by_address: BTreeMap<IpAddr, Vec<&Listed>> = BTreeMap::new();
-    for listed in sessions {
+    let mut builder = FindingsBuilder::default();
+    sessions.iter().for_each(|listed| builder.add(listed));
+    builder.finish(now_ms)
+}
+
+/// Computes the [`findings`] of a list that is not in memory as a whole. Of most sessions it keeps only a time.
+#[derive(Debug, Default)]
+pub struct FindingsBuilder {
+    by_address: BTreeMap<IpAddr, AddressSessions>,
+    live: usize,
+    watches: u64,
+    /// Live sessions that may have a finding of their own.
+    suspects: Vec<Listed>,
+}
+
+#[derive(Debug, Default)]
+struct AddressSessions {
+    live: usize,
+    /// Of the live sessions without an ephemeral or a watch.
+    opened_ms: Vec<i64>,
+    ended_ms: Vec<i64>,
+}
+
+impl FindingsBuilder {
+    /// Adds the merged entry of a session.
+    pub fn add(&mut self, listed: &Listed) {
+        let is_live = listed.state == State::Live;
         // The unspecified address stands for HTTP clients behind a proxy.
         if let Some(peer) = peer(listed).filter(|peer| !peer.ip().is_unspecified()) {
-            by_address.entry(peer.ip()).or_default().push(listed);
+            let sessions = self.by_address.entry(peer.ip()).or_default();
+            // Releases before 0.3.0 report neither count.
+            let is_unused = is_live && listed.ephemerals == Some(0) && listed.watches.is_none();
+            sessions.live += usize::from(is_live);
+            sessions.opened_ms.extend(listed.opened_ms.filter(|_| is_unused));
+            sessions.ended_ms.extend(listed.ended_ms);
+        }
+        if is_live {
+            self.live += 1;
+            self.watches += u64::from(listed.watches.unwrap_or(0));
+            if listed.absent_watches >= Some(LEAKED_WATCHES) || trouble(listed).is_some() {
+                self.suspects.push(listed.clone());
+            }
         }
     }
-    let mut live: Vec<&Listed> = sessions.iter().filter(|listed| listed.state == State::Live).collect();
-    let leak = |(address, sessions): (&IpAddr, &Vec<_>)| session_leak(*address, sessions, live.len(), now_ms);
-    let mut leaks: Vec<(usize, Finding)> = by_address.iter().filter_map(leak).collect();
-    leaks.sort_by_key(|(size, _)| Reverse(*size));
-    live.sort_by_key(|listed| Reverse(listed.absent_watches));
-    let watches = live.iter().filter_map(|listed| listed.watches).map(u64::from).sum();
-    let watch_leaks = live.iter().filter_map(|listed| watch_leak(listed, watches, now_ms));
-    let troubles = live.iter().filter_map(|listed| trouble(listed));
-    leaks.into_iter().map(|(_, finding)| finding).chain(watch_leaks).chain(troubles).collect()
+
+    pub fn finish(self, now_ms: i64) -> Vec<Finding> {
+        let FindingsBuilder { by_address, live, watches, mut suspects } = self;
+        let leak = |(address, sessions)| session_leak(address, sessions, live, now_ms);
+        let mut leaks: Vec<(usize, Finding)> = by_address.into_iter().filter_map(leak).collect();
+        leaks.sort_by_key(|(size, _)| Reverse(*size));
+        suspects.sort_by_key(|listed| Reverse(listed.absent_watches));
+        let watch_leaks = suspects.iter().filter_map(|listed| watch_leak(listed, watches, now_ms));
+        let troubles = suspects.iter().filter_map(trouble);
+        leaks.into_iter().map(|(_, finding)| finding).chain(watch_leaks).chain(troubles).collect()
+    }
 }
 
 /// Reports an address that keeps opening sessions, and neither uses nor closes them. Also returns their number.
 fn session_leak(
     address: IpAddr,
-    sessions: &[&Listed],
+    sessions: AddressSessions,
     all_live: usize,
     now_ms: i64,
 ) -> Option<(usize, Finding)> {
-    let live = sessions.iter().filter(|listed| listed.state == State::Live);
-    // Releases before 0.3.0 report neither count.
-    let is_unused = |listed: &&&Listed| listed.ephemerals == Some(0) && listed.watches.is_none();
-    let mut opened: Vec<i64> = live.clone().filter(is_unused).filter_map(|listed| listed.opened_ms).collect();
+    let AddressSessions { live: held, opened_ms: mut opened, ended_ms } = sessions;
     let unused = opened.len();
     if unused < LEAKED_SESSIONS || (unused < MANY_SESSIONS && unused * 5 < all_live) {
         return None;
@@ -103,14 +139,12 @@ fn session_leak(
     // Only the newer half counts as growth, so that older clients of the same address do not distort the rate.
     let (since_ms, last_ms) = (moments[moments.len() / 2], opened[unused - 1]);
     let added = unused - opened.partition_point(|&at_ms| at_ms < since_ms);
-    let ended =
-        sessions.iter().filter(|listed| listed.ended_ms.is_some_and(|at_ms| at_ms >= since_ms)).count();
+    let ended = ended_ms.iter().filter(|&&at_ms| at_ms >= since_ms).count();
     let is_recent = now_ms.saturating_sub(last_ms) <= REPORTED_MS.max(last_ms - since_ms);
     // Behind a gateway, clients restart, so about as many sessions end as begin.
     if moments.len() < LEAK_SECONDS || ended * 2 > added || !is_recent {
         return None;
     }
-    let held = live.count();
     let text = format!(
         "{address} may be leaking sessions: it holds {held} of the {all_live} live sessions, and {unused} of them \
          have no ephemeral znode and no watch. In the last {} it opened {added} such sessions, while {ended} ended.",

@@ -36,7 +36,7 @@ mod timeline;
 pub use cause::{Cause, Diagnosis, diagnose, diagnose_with};
 pub use circumstances::{Circumstances, Denied, FailedHandshakes, FullRecord, LimitReached};
 pub use format::{Several, counted, seconds};
-pub use leaks::{Finding, FindingKind, findings};
+pub use leaks::{Finding, FindingKind, FindingsBuilder, findings};
 pub use losses::{Loss, MassLoss, mass_losses};
 pub use record::{
     CameBack, Connection, End, Evidence, LateHeartbeats, Life, List, Listed, Notes, Packet, Parent, Record,

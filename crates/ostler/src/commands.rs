@@ -116,6 +116,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     if options.print_config {
         return print_config(&loaded, options);
     }
+    let huge_pages_warning = ostler_server::restrict_huge_pages(&loaded.config);
     // Re-executing reads the configuration again, which is impossible if it comes from a pipe.
     if settings.len() != 1 || Path::new(&settings[0]).is_file() {
         if let Some((variable, value)) = ostler_server::missing_environment(&loaded.config) {
@@ -128,6 +129,9 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     if let Err(error) = options.log.start() {
         print_fatal(&error);
         return Exit::Failure;
+    }
+    if let Some(warning) = huge_pages_warning {
+        tracing::warn!("{warning}");
     }
     if let Err(error) = ostler_server::log_state_on_quit() {
         eprintln!("ostler: cannot handle SIGQUIT: {error}");

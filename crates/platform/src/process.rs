@@ -1,4 +1,4 @@
-//! Exit codes, and exiting or restarting the process.
+//! Exit codes, attributes of the process, and exiting or restarting it.
 
 use std::os::unix::process::CommandExt as _;
 
@@ -21,6 +21,13 @@ pub fn user_name() -> String {
         let is_ours = |line: &&str| line.split(':').nth(2) == Some(&*uid);
         users.lines().find(is_ours).and_then(|line| line.split(':').next()).map_or(uid.clone(), str::to_owned)
     })
+}
+
+/// Disables transparent huge pages for new allocations. The setting survives `exec`, and child processes inherit it.
+pub fn disable_huge_pages() {
+    // A sandbox may refuse the call, which costs only memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// Logs an error and exits. Used when continuing would violate a guarantee.

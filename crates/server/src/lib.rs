@@ -31,7 +31,9 @@ pub use ostler_runtime::audit::AuditError;
 pub use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;
 pub use ostler_runtime::bootstrap::start_files::StartFiles;
 pub use ostler_runtime::client_io::logins::{LoginsError, missing_client_environment, missing_environment};
-pub use ostler_runtime::limits::memory::{Shortage, allocator_environment, guard_command};
+pub use ostler_runtime::limits::memory::{
+    Shortage, allocator_environment, guard_command, restrict_huge_pages,
+};
 pub use quit_signal::log_state_on_quit;
 pub use run::{forbid_core_dumps, run, stop_when_input_ends};
 pub use server::{Reserved, Server, StartError};

@@ -7,7 +7,7 @@ use ostler_wire::{AclEntry, Create, CreateForm};
 
 use crate::container::Container;
 use crate::ensemble::Ensemble;
-use crate::server::{Server, block_on, run, text, wait_for, write_config};
+use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
 static VALUE: [u8; 200_000] = [b'x'; 200_000];
 
@@ -330,4 +330,16 @@ fn commands_in_the_container_of_a_server_fit_or_refuse() {
         assert_eq!(refused.status.code(), Some(1));
     }
     server.stop();
+}
+
+#[test]
+fn a_server_with_little_memory_gets_no_huge_pages() {
+    for options in [None, Some(("_RJEM_MALLOC_CONF", "thp:always"))] {
+        let dir = tempfile::tempdir().unwrap();
+        let config = write_config(dir.path(), "memoryLimit=512M");
+        let server = Server::spawn(command().arg("serve").arg(config).envs(options));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+        assert!(status.contains("THP_enabled:\t0"), "{status}");
+        assert_eq!(server.stop().contains("thp:always"), options.is_some());
+    }
 }

@@ -35,8 +35,7 @@ pub use bounds::{LimitSource, MemoryUsage};
 pub use command::{Shortage, guard_command};
 pub use permit::{NoMemory, Permit, Purpose};
 pub use pressure::MemoryPressure;
-pub use sizes::Sizes;
-pub use sizes::allocator_environment;
+pub use sizes::{Sizes, allocator_environment, restrict_huge_pages};
 
 /// Assumed maximum growth of memory usage, in bytes per millisecond. The next poll comes before the spare memory could
 /// be used up.

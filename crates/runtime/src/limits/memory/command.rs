@@ -50,6 +50,8 @@ pub fn guard_command(stop: fn(Shortage) -> !) {
         ostler_datadir::remove_temporary_files();
         stop(shortage)
     };
+    // A few huge pages would take the whole of a small budget.
+    ostler_platform::process::disable_huge_pages();
     // If a measurement comes too late, the kernel should choose this process.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let shared = Arc::new((limits, AtomicU64::new(0)));

@@ -58,6 +58,26 @@ const ONE_ARENA_CONF: &str = "narenas:1";
 const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
 /// With more memory the delay does not matter.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
+/// Huge pages pay off only with millions of znodes, which need a limit of this order.
+const HUGE_PAGES_BYTES: u64 = 4 << 30;
+
+/// Disables transparent huge pages, unless the operator asks for them and memory is ample. Returns a warning if that overrides the
+/// operator.
+///
+/// A partly freed huge page counts as used until the kernel runs out of memory and splits it. A server refuses writes before that
+/// point, so deletes would never end a shortage.
+pub fn restrict_huge_pages(config: &ServerConfig) -> Option<String> {
+    let is_requested = std::env::var(ALLOCATOR_VARIABLE)
+        .is_ok_and(|options| options.split(',').any(|option| option == "thp:always"));
+    if limit(config)? >= HUGE_PAGES_BYTES && is_requested {
+        return None;
+    }
+    ostler_platform::process::disable_huge_pages();
+    let gib = HUGE_PAGES_BYTES >> 30;
+    is_requested.then(|| {
+        format!("thp:always in {ALLOCATOR_VARIABLE} has no effect with a memory limit below {gib} GiB: remove it, or raise the limit")
+    })
+}
 
 /// Returns the environment variable and value that make the allocator conserve memory, unless the operator has set the variable.
 pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {

@@ -17,7 +17,7 @@ pub(crate) const RECORD_BYTES: u64 = 640;
 pub(crate) enum Demand {
     /// Nothing in the state: it has a fixed limit.
     Fixed,
-    /// The lengths of paths, which are not known in advance. The handler takes a permit for each step.
+    /// Sizes that are not known in advance, such as those of paths. The handler takes a permit for each step.
     Stepwise,
     /// This server's connections.
     Connections,

@@ -86,9 +86,14 @@ impl ServerHandle {
 
     /// Returns a permit that has taken the memory for `demand`.
     pub(crate) fn admit(&self, demand: Demand) -> Result<Permit<'_>, NoMemory> {
+        let permit = self.permit();
+        permit.take(self.bytes_of(demand)).map(|()| permit)
+    }
+
+    pub(crate) fn bytes_of(&self, demand: Demand) -> u64 {
         let sessions = || self.state.summary().sessions as u64;
         let records = || (sessions() + self.recorder.ended_count() as u64) * RECORD_BYTES;
-        let bytes = match demand {
+        match demand {
             Demand::Fixed | Demand::Stepwise => 0,
             Demand::Connections => {
                 self.workers.iter().map(|worker| worker.connections() as u64 * CLIENT_BYTES).sum()
@@ -100,9 +105,7 @@ impl ServerHandle {
                 let servers = self.state.membership().members.len().max(1);
                 records() * servers as u64
             }
-        };
-        let permit = self.permit();
-        permit.take(bytes).map(|()| permit)
+        }
     }
 
     /// Records an administrative action, given as its name and its target.

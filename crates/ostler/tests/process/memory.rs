@@ -6,7 +6,8 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, Create, CreateForm};
 
 use crate::container::Container;
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, HTTP};
+use crate::http;
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
 static VALUE: [u8; 200_000] = [b'x'; 200_000];
@@ -341,5 +342,43 @@ fn a_server_with_little_memory_gets_no_huge_pages() {
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
         assert!(status.contains("THP_enabled:\t0"), "{status}");
         assert_eq!(server.stop().contains("thp:always"), options.is_some());
+    }
+}
+
+#[test]
+fn a_server_without_memory_for_the_session_list_returns_its_pages() {
+    // Their records on three servers exceed the 1 MiB that every report may take.
+    const SESSIONS: usize = 600;
+    let mut ensemble = Ensemble::new(3);
+    let members = [1, 2, 3].map(|id| (id, "participant"));
+    for id in 1..=3 {
+        ensemble.configure(
+            id,
+            &members,
+            &format!("{HTTP}\nmemoryLimit={}", if id == 3 { "32M" } else { "0" }),
+        );
+        ensemble.start(id);
+    }
+    ensemble.wait_until_all_serve();
+    let _live = block_on(async {
+        for id in [1, 2].into_iter().cycle().take(SESSIONS) {
+            ensemble.client(id).await.close().await.unwrap();
+        }
+        [ensemble.client(1).await, ensemble.client(2).await]
+    });
+    for query in ["limit=1", "sort=session&offset=400&limit=500", "sort=-peer&limit=7"] {
+        let page = |id| {
+            let target = format!("/api/v1/sessions?state=all&{query}");
+            let response =
+                http::get(ensemble.http_address(id), &target, "Authorization: digest super:secret\r\n")
+                    .unwrap();
+            assert_eq!(response.status, 200, "{}", response.body);
+            let page: serde_json::Value = serde_json::from_str(&response.body).unwrap();
+            (page["total"].as_u64().unwrap() as usize, page["sessions"].clone())
+        };
+        wait_for("the same page with and without memory", || {
+            let small = page(3);
+            small.0 >= SESSIONS + 2 && small == page(1)
+        });
     }
 }

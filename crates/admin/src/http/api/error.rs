@@ -18,7 +18,7 @@ pub(crate) struct ApiError {
     pub status: StatusCode,
     /// One of the codes in docs/reference/http-api.md, "Errors".
     pub(crate) code: &'static str,
-    message: String,
+    pub(super) message: String,
     remedy: String,
     /// An extra response header, such as `Retry-After` or `Allow`.
     hint: Option<Box<(HeaderName, String)>>,

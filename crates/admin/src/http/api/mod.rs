@@ -103,7 +103,7 @@ static RESOURCES: &[Row] = &[
     ("search", Method::GET, Need::Znodes, Demand::Fixed, tree::search::get),
     // The handler leaves out the settings unless the caller may read `conf`.
     ("servers/*", Method::GET, Need::Nothing, Demand::Fixed, servers::get),
-    ("sessions", Method::GET, Need::Admin, Demand::AllRecords, |call, _, context| {
+    ("sessions", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| {
         sessions::list(call, context)
     }),
     ("sessions/*", Method::GET, Need::Admin, Demand::Stepwise, |call, caller, context| {

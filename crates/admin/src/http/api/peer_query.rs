@@ -15,7 +15,7 @@ use super::journal::{self, Cursor};
 use super::member_status::MemberStatus;
 use super::servers::Details;
 use super::{connections, hot, load, losses, relay, sessions, tree};
-use crate::demand::Demand;
+use crate::demand::{Demand, RECORD_BYTES};
 use crate::http::Context;
 use crate::placement::PlacementRequest;
 
@@ -30,8 +30,10 @@ pub(super) enum PeerQuery {
     Account,
     /// The server's recent metrics.
     History,
-    /// The server's session list.
+    /// The server's whole session list, for releases before 0.6.0.
     Sessions,
+    /// A part of that list, in the order of ids. It is shorter if the server lacks the memory.
+    SessionsFrom { first: i64, limit: usize },
     /// The server's record of one session.
     Session(String),
     /// The session losses that the server has recorded.
@@ -82,7 +84,7 @@ impl PeerQuery {
             | PeerQuery::Ports
             | PeerQuery::Compare(_)
             | PeerQuery::Placement(_) => Demand::Fixed,
-            PeerQuery::Word(_) => Demand::Stepwise,
+            PeerQuery::Word(_) | PeerQuery::SessionsFrom { .. } => Demand::Stepwise,
         }
     }
 }
@@ -140,11 +142,18 @@ pub(super) fn query_all<T: DeserializeOwned>(context: &Context, query: &PeerQuer
 pub fn answer(query: &[u8], context: &Context) -> Vec<u8> {
     // The sender of a query from a newer release treats a reply that it cannot parse as "unsupported".
     let Ok(query) = serde_json::from_slice::<PeerQuery>(query) else { return b"null".to_vec() };
-    let Ok(_permit) = context.server.admit(query.demand()) else { return NO_MEMORY.to_vec() };
+    let Ok(permit) = context.server.admit(query.demand()) else { return NO_MEMORY.to_vec() };
     let answer = match query {
         PeerQuery::Account => serde_json::to_vec(&MemberStatus::own(context)),
         PeerQuery::History => serde_json::to_vec(&History::own(context)),
-        PeerQuery::Sessions => unless_stopping(sessions::ServerSessions::gather(context).ok()),
+        PeerQuery::Sessions => {
+            let all = sessions::ServerSessions::gather(i64::MIN, usize::MAX, context);
+            unless_stopping(all.ok().map(|all| all.sessions))
+        }
+        PeerQuery::SessionsFrom { first, limit } => {
+            let limit = permit.take_up_to(RECORD_BYTES.saturating_mul(limit as u64)) / RECORD_BYTES;
+            unless_stopping(sessions::ServerSessions::gather(first, limit as usize, context).ok())
+        }
         PeerQuery::Session(id) => Ok(sessions::record_of(&id, context)),
         PeerQuery::Losses => serde_json::to_vec(&losses::own(context)),
         PeerQuery::Hot => serde_json::to_vec(&hot::ServerLoad::gather(context)),

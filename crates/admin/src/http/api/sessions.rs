@@ -2,21 +2,21 @@
 //! session.
 
 mod by_path;
+mod ensemble;
 
-use std::cmp::Ordering;
-use std::collections::HashSet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use ostler_diagnosis::{
     Cause, Circumstances, ClientAddress, Diagnosis, Event, Finding, FullRecord, Life, Listed, PathMatch,
-    Record, State, diagnose, diagnose_with, findings, merge, timeline,
+    Record, State, diagnose, diagnose_with, timeline,
 };
 use ostler_engine::{parse_session, record_json};
-use ostler_platform::clock;
 use ostler_types::SessionId;
 use ostler_wire::Request;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
 use super::caller::Caller;
@@ -25,71 +25,13 @@ use super::local_session::Session;
 use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::query::{Query, valid};
 use super::{ApiResponse, Call};
-use crate::demand::Demand;
+use crate::demand::RECORD_BYTES;
 use crate::http::Context;
+pub(super) use ensemble::{EnsembleSessions, ServerSessions};
 
-/// Number of sessions visited per lock acquisition.
-const SESSIONS_PER_LOCK: usize = 250;
 /// Maximum number of ephemeral paths listed for a live session.
 const MAX_EPHEMERAL_PATHS: usize = 10;
 const RECORDS: &str = "/zookeeper/ostler/sessions";
-
-/// The merged session lists of all servers.
-pub(super) struct EnsembleSessions {
-    now_ms: i64,
-    sessions: Vec<Listed>,
-    /// Ended sessions with ephemerals that only other servers have recorded, newest first.
-    ended_elsewhere: Vec<String>,
-    findings: Vec<Finding>,
-    no_answer: Vec<NoAnswer>,
-}
-
-/// The session list of one server.
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct ServerSessions(Vec<Listed>);
-
-impl ServerSessions {
-    pub(super) fn gather(context: &Context) -> Result<ServerSessions> {
-        let mut sessions = Vec::new();
-        let mut add = |listed| sessions.push(listed);
-        let mut next = Some(SessionId(i64::MIN));
-        while let Some(first) = next {
-            next = context.server.recorder.live(
-                &*context.server.state.read()?,
-                first,
-                SESSIONS_PER_LOCK,
-                &mut add,
-            );
-        }
-        for past in context.server.recorder.ended_ids() {
-            for part in past.chunks(SESSIONS_PER_LOCK) {
-                context.server.recorder.ended_among(&*context.server.state.read()?, part, &mut add);
-            }
-        }
-        Ok(ServerSessions(sessions))
-    }
-}
-
-impl EnsembleSessions {
-    fn gather(context: &Context) -> Result<EnsembleSessions> {
-        let Replies { answers, no_answer } =
-            query_all(context, &PeerQuery::Sessions, ServerSessions::gather(context)?);
-        let has_deleted = |listed: &&Listed| listed.state == State::Ended && listed.ephemerals > Some(0);
-        let own: HashSet<String> =
-            answers[0].0.iter().filter(has_deleted).map(|listed| listed.session.clone()).collect();
-        let sessions = merge(answers.into_iter().flat_map(|ServerSessions(sessions)| sessions));
-        let ended = sessions.iter().filter(has_deleted).map(|listed| &listed.session);
-        let ended_elsewhere = ended.filter(|session| !own.contains(*session)).cloned().collect();
-        let now_ms = clock::wall_ms();
-        Ok(EnsembleSessions {
-            now_ms,
-            findings: findings(&sessions, now_ms),
-            sessions,
-            ended_elsewhere,
-            no_answer,
-        })
-    }
-}
 
 /// Filter criteria for the session list.
 #[derive(Debug)]
@@ -173,7 +115,7 @@ enum Column {
     Ephemerals,
 }
 
-/// A sort key. Rows without a key sort last in both directions.
+/// A sort key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Number(i64),
@@ -214,24 +156,40 @@ fn order(query: &mut Query) -> Result<(Column, bool)> {
     Ok((column.ok_or_else(wrong)?, is_descending))
 }
 
-fn sort(rows: &mut Vec<&Listed>, (column, is_descending): (Column, bool)) {
-    let mut keyed: Vec<(Option<Key>, &Listed)> = rows.iter().map(|row| (column.key(row), *row)).collect();
-    keyed.sort_by(|(one, a), (other, b)| {
-        let order = match (one, other) {
-            (Some(one), Some(other)) if is_descending => other.cmp(one),
-            (Some(one), Some(other)) => one.cmp(other),
-            (None, None) => Ordering::Equal,
-            (one, _) => {
-                if one.is_none() {
-                    Ordering::Greater
-                } else {
-                    Ordering::Less
-                }
-            }
+/// The position of a row. Rows without a key sort last in both directions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Ascending(Key),
+    Descending(Reverse<Key>),
+    Last,
+}
+
+/// The first rows in a sort order. Ties are ordered by session id.
+struct FirstRows {
+    order: (Column, bool),
+    limit: usize,
+    rows: BTreeMap<(Rank, String), Box<Listed>>,
+}
+
+impl FirstRows {
+    fn is_full(&self) -> bool {
+        self.rows.len() == self.limit
+    }
+
+    fn add(&mut self, listed: &Listed) {
+        let (column, is_descending) = self.order;
+        let rank = match column.key(listed) {
+            Some(key) if is_descending => Rank::Descending(Reverse(key)),
+            Some(key) => Rank::Ascending(key),
+            None => Rank::Last,
         };
-        order.then_with(|| a.session.cmp(&b.session))
-    });
-    *rows = keyed.into_iter().map(|(_, row)| row).collect();
+        let position = (rank, listed.session.clone());
+        if self.is_full() {
+            let Some(last) = self.rows.last_entry().filter(|last| position < *last.key()) else { return };
+            last.remove();
+        }
+        self.rows.insert(position, Box::new(listed.clone()));
+    }
 }
 
 #[derive(Serialize)]
@@ -264,28 +222,37 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
         context.api.sessions.invalidate();
     }
     let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
-    let mut no_answer = all.no_answer.clone();
+    let mut unsearched = Vec::new();
     let found = filter
         .path
         .as_ref()
-        .map(|path| by_path::find(path, &all.ended_elsewhere, &mut no_answer, context))
+        .map(|path| by_path::find(path, &all.ended_elsewhere, &mut unsearched, context))
         .transpose()?;
-    let is_found = |listed: &&Listed| found.as_ref().is_none_or(|found| found.contains_key(&listed.session));
-    let mut rows: Vec<&Listed> =
-        all.sessions.iter().filter(is_found).filter(|listed| filter.matches(listed)).collect();
-    sort(&mut rows, order);
-    let page = if is_whole {
-        &rows[..]
-    } else {
-        &rows[offset.min(rows.len())..offset.saturating_add(limit).min(rows.len())]
-    };
-    let sessions = page
-        .iter()
+    let (offset, limit) = if is_whole { (0, usize::MAX) } else { (offset, limit) };
+    let mut first = FirstRows { order, limit: limit.saturating_add(offset), rows: BTreeMap::new() };
+    let (permit, mut total) = (context.server.permit(), 0);
+    let mut no_answer = all.for_each(context, |listed| {
+        if found.as_ref().is_none_or(|found| found.contains_key(&listed.session)) && filter.matches(listed) {
+            if !first.is_full() {
+                permit.take(RECORD_BYTES)?;
+            }
+            first.add(listed);
+            total += 1;
+        }
+        Ok(())
+    })?;
+    no_answer.append(&mut unsearched);
+    let sessions = first
+        .rows
+        .values()
+        .skip(offset)
         .map(|listed| Row { listed, found: found.as_ref().and_then(|found| found.get(&listed.session)) });
+    // The response takes about half as much as its rows.
+    permit.take(sessions.len() as u64 * RECORD_BYTES / 2)?;
     ApiResponse::json(&Page {
         now_ms: all.now_ms,
-        total: rows.len(),
-        offset: if is_whole { 0 } else { offset },
+        total,
+        offset,
         sessions: sessions.collect(),
         findings: &all.findings[..all.findings.len().min(Finding::SHOWN)],
         no_answer,
@@ -360,17 +327,12 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     let diagnosis = diagnose_with(&life, &circumstances);
     let may_end = caller.is_super() && life.state == State::Live;
     let events = timeline(&life);
-    // Without memory for the list of all sessions, the rest of the answer is still useful.
-    let findings = match context.server.admit(Demand::AllRecords) {
-        Ok(_permit) => findings_about(&life.session, context)?,
-        Err(error) => {
-            no_answer.push(NoAnswer {
-                server: context.server.server_id(),
-                error: format!("findings are omitted. {error}"),
-            });
-            Vec::new()
-        }
-    };
+    // Without memory for the findings, the rest of the answer is still useful.
+    let findings = findings_about(&life.session, context).unwrap_or_else(|error| {
+        let error = format!("findings are omitted. {}", error.message);
+        no_answer.push(NoAnswer { server: context.server.server_id(), error });
+        Vec::new()
+    });
     ApiResponse::json(&SessionDetail {
         life,
         circumstances,
@@ -386,13 +348,16 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
 
 fn findings_about(session: &str, context: &Context) -> Result<Vec<Finding>> {
     let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
-    let listed = all.sessions.iter().find(|listed| listed.session == session);
-    Ok(all
-        .findings
-        .iter()
-        .filter(|finding| listed.is_some_and(|listed| finding.concerns(listed)))
-        .cloned()
-        .collect())
+    let mut findings = Vec::new();
+    if !all.findings.is_empty() {
+        all.for_each(context, |listed| {
+            if listed.session == session {
+                findings.extend(all.findings.iter().filter(|finding| finding.concerns(listed)).cloned());
+            }
+            Ok(())
+        })?;
+    }
+    Ok(findings)
 }
 
 fn no_session(session: SessionId) -> ApiError {
@@ -448,9 +413,13 @@ mod tests {
         let mut query = Query::parse(text);
         let (filter, order) = (Filter::read(&mut query)?, order(&mut query)?);
         query.finish()?;
-        let mut rows: Vec<&Listed> = all.iter().filter(|listed| filter.matches(listed)).collect();
-        sort(&mut rows, order);
-        Ok(rows.into_iter().map(|row| row.session.clone()).collect())
+        let [page, whole] = [2, usize::MAX].map(|limit| {
+            let mut first = FirstRows { order, limit, rows: BTreeMap::new() };
+            all.iter().filter(|listed| filter.matches(listed)).for_each(|listed| first.add(listed));
+            Vec::from_iter(first.rows.into_values().map(|row| row.session))
+        });
+        assert_eq!(page, whole[..whole.len().min(2)]);
+        Ok(whole)
     }
 
     #[test]

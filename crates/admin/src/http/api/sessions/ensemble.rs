@@ -1,0 +1,175 @@
+//! Merges the session lists of all servers. They are read in the order of ids, in parts that fit into memory.
+
+use std::collections::HashSet;
+
+use ostler_diagnosis::{Finding, FindingsBuilder, Listed, State, merge};
+use ostler_engine::parse_session;
+use ostler_platform::clock;
+use ostler_runtime::limits::memory::Purpose;
+use ostler_types::SessionId;
+use serde::{Deserialize, Serialize};
+
+use crate::demand::{Demand, RECORD_BYTES};
+use crate::http::Context;
+use crate::http::api::error::Result;
+use crate::http::api::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
+
+/// Number of sessions visited per lock acquisition.
+const SESSIONS_PER_LOCK: usize = 250;
+/// Memory that the findings need for most sessions: a time, in a list that grows.
+const FINDING_BYTES: u64 = 16;
+
+/// What is known about the sessions of all servers.
+pub(crate) struct EnsembleSessions {
+    pub(super) now_ms: i64,
+    /// Kept only if memory is ample.
+    sessions: Option<Vec<Listed>>,
+    /// Ended sessions with ephemerals that only other servers have recorded, newest first.
+    pub(super) ended_elsewhere: Vec<String>,
+    pub(super) findings: Vec<Finding>,
+    no_answer: Vec<NoAnswer>,
+}
+
+/// One server's sessions in a range of ids.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct ServerSessions {
+    pub(crate) sessions: Vec<Listed>,
+    /// The first id after the range, unless the list ends here.
+    next: Option<i64>,
+}
+
+impl EnsembleSessions {
+    pub(super) fn gather(context: &Context) -> Result<EnsembleSessions> {
+        let (server, permit) = (&context.server, context.server.permit());
+        let for_list = server.resources.memory().permit(Purpose::Background);
+        let mut sessions = for_list.take(server.bytes_of(Demand::OwnRecords)).is_ok().then(Vec::new);
+        let (mut findings, mut elsewhere) = (FindingsBuilder::default(), Vec::new());
+        let no_answer = scan(context, |listed, has_deleted_here| {
+            permit.take(if listed.trouble.is_some() { RECORD_BYTES } else { FINDING_BYTES })?;
+            findings.add(&listed);
+            if has_deleted(&listed) && !has_deleted_here {
+                elsewhere.push((listed.ended_ms, listed.session.clone()));
+            }
+            // Other servers may have more records than this one.
+            sessions.take_if(|_| for_list.take(RECORD_BYTES).is_err());
+            if let Some(sessions) = &mut sessions {
+                sessions.push(listed);
+            }
+            Ok(())
+        })?;
+        elsewhere.sort_unstable();
+        let ended_elsewhere = elsewhere.into_iter().rev().map(|(_, session)| session).collect();
+        let now_ms = clock::wall_ms();
+        Ok(EnsembleSessions {
+            now_ms,
+            sessions,
+            ended_elsewhere,
+            findings: findings.finish(now_ms),
+            no_answer,
+        })
+    }
+
+    /// Visits each session once, and returns the servers that did not answer. Asks all servers again if the list was not kept.
+    pub(super) fn for_each(
+        &self,
+        context: &Context,
+        mut visit: impl FnMut(&Listed) -> Result<()>,
+    ) -> Result<Vec<NoAnswer>> {
+        match &self.sessions {
+            Some(sessions) => sessions.iter().try_for_each(visit).map(|()| self.no_answer.clone()),
+            None => scan(context, |listed, _| visit(&listed)),
+        }
+    }
+}
+
+impl ServerSessions {
+    /// Returns about `limit` sessions, starting at the id `first`. One that ends meanwhile may be listed twice.
+    pub(crate) fn gather(first: i64, limit: usize, context: &Context) -> Result<ServerSessions> {
+        let (recorder, state) = (&context.server.recorder, &context.server.state);
+        let mut sessions = Vec::new();
+        let mut next = Some(SessionId(first));
+        while let Some(from) = next.filter(|_| sessions.len() < limit) {
+            let count = SESSIONS_PER_LOCK.min(limit - sessions.len());
+            next = recorder.live(&*state.read()?, from, count, |listed| sessions.push(listed));
+        }
+        let mut ended: Vec<SessionId> =
+            recorder.ended_ids().into_iter().flatten().filter(|id| id.0 >= first).collect();
+        let ids = sessions.iter().map(id_of).chain(ended.iter().chain(&next).map(|id| id.0));
+        let next = nth_smallest(ids.collect(), limit);
+        sessions.retain(|listed| is_before(id_of(listed), next));
+        ended.retain(|id| is_before(id.0, next));
+        for part in ended.chunks(SESSIONS_PER_LOCK) {
+            recorder.ended_among(&*state.read()?, part, |listed| sessions.push(listed));
+        }
+        Ok(ServerSessions { sessions, next })
+    }
+}
+
+/// Visits the merged entry of each session, and tells whether this server's own entry [`has_deleted`] ephemerals.
+fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) -> Result<Vec<NoAnswer>> {
+    let (mut peers, mut no_answer) = (others(context), Vec::new());
+    let permit = context.server.permit();
+    // The allowance is for sessions that are opened meanwhile, or that this server has missed.
+    let bytes = permit.take_up_to(context.server.bytes_of(Demand::AllRecords) + (1 << 20));
+    let limit = ((bytes / RECORD_BYTES) as usize / (peers.len() + 1)).max(1);
+    // Releases before 0.6.0 send only their whole list.
+    let mut whole_lists: Vec<Listed> = Vec::new();
+    let mut next = Some(i64::MIN);
+    while let Some(first) = next {
+        let mut parts = vec![ServerSessions::gather(first, limit, context)?];
+        let (mut earlier, mut failures) = (Vec::new(), Vec::new());
+        let replies = query_each(context, &peers, &PeerQuery::SessionsFrom { first, limit });
+        for (peer, (server, reply)) in std::mem::take(&mut peers).into_iter().zip(replies) {
+            match reply {
+                Ok(part) => {
+                    parts.push(part);
+                    peers.push(peer);
+                }
+                Err(Failure::Unsupported) => earlier.push(peer),
+                Err(failure) => failures.push((server, failure)),
+            }
+        }
+        let for_lists = context.server.permit();
+        for_lists.take(context.server.bytes_of(Demand::OwnRecords) * earlier.len() as u64)?;
+        for (server, reply) in query_each::<Vec<Listed>>(context, &earlier, &PeerQuery::Sessions) {
+            match reply {
+                Ok(list) => whole_lists.extend(list.into_iter().filter(|listed| id_of(listed) >= first)),
+                Err(failure) => failures.push((server, failure)),
+            }
+        }
+        drop(for_lists);
+        no_answer.extend(
+            failures.into_iter().map(|(server, failure)| NoAnswer { server, error: failure.to_string() }),
+        );
+
+        // Only the range that all parts cover is complete.
+        next = parts.iter().filter_map(|part| part.next).filter(|&next| next > first).min();
+        let is_covered = |listed: &Listed| is_before(id_of(listed), next);
+        let own: HashSet<i64> =
+            parts[0].sessions.iter().filter(|listed| has_deleted(listed)).map(id_of).collect();
+        let covered = parts.into_iter().flat_map(|part| part.sessions).filter(is_covered);
+        for listed in merge(covered.chain(whole_lists.extract_if(.., |listed| is_covered(listed)))) {
+            let has_deleted_here = own.contains(&id_of(&listed));
+            visit(listed, has_deleted_here)?;
+        }
+    }
+    Ok(no_answer)
+}
+
+fn has_deleted(listed: &Listed) -> bool {
+    listed.state == State::Ended && listed.ephemerals > Some(0)
+}
+
+fn id_of(listed: &Listed) -> i64 {
+    parse_session(&listed.session).map_or(i64::MIN, |id| id.0)
+}
+
+fn is_before(id: i64, end: Option<i64>) -> bool {
+    end.is_none_or(|end| id < end)
+}
+
+fn nth_smallest(mut ids: Vec<i64>, index: usize) -> Option<i64> {
+    ids.sort_unstable();
+    ids.dedup();
+    ids.get(index).copied()
+}

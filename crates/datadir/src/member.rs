@@ -114,7 +114,7 @@ impl StartupHooks for Member<'_> {
     }
 
     fn prior_data(&mut self) -> Result<PriorData, RecoveryError> {
-        Ok(match take_over::inspect(self.config, self.waits_for)? {
+        Ok(match take_over::inspect(self.config, self.waits_for, self.limits.memory)? {
             ZooKeeperData::None => PriorData::New,
             ZooKeeperData::Volume(volume) => {
                 let past = PriorData::ZooKeeper(volume.age);

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
 use ostler_config::DataConfig;
-use ostler_node::ZooKeeperPosition;
+use ostler_node::{DataError, ZooKeeperPosition};
 use ostler_platform::startup::StartupStatus;
 use ostler_storage::{DataDir, DiskError};
 use ostler_tree::{Member, State};
@@ -22,7 +22,7 @@ use ostler_types::ServerId;
 use crate::offline::MigrationError;
 use crate::offline::new_data::{io_error, sync};
 use crate::offline::zookeeper::{FENCE, ImportedState, VERSION_2, read_in_place, write_fence};
-use crate::recovery::{self, PROGRESS_MS, RecoveryError};
+use crate::recovery::{self, MemoryCheck, PROGRESS_MS, RecoveryError};
 
 /// Name of the marker file in dataDir.
 const MARKER_FILE: &str = "ostler.took-over";
@@ -46,7 +46,11 @@ pub struct Volume {
 
 /// Opens the directories of a standalone server, and takes over ZooKeeper's data if that is enabled and the server has
 /// none.
-pub fn open_standalone(config: &DataConfig, waits_for: &StartupStatus) -> Result<DataDir, RecoveryError> {
+pub fn open_standalone(
+    config: &DataConfig,
+    waits_for: &StartupStatus,
+    memory: MemoryCheck<'_>,
+) -> Result<DataDir, RecoveryError> {
     if !config.take_over_zookeeper {
         return recovery::open(config);
     }
@@ -57,7 +61,7 @@ pub fn open_standalone(config: &DataConfig, waits_for: &StartupStatus) -> Result
         check_unchanged(config)?;
         return Ok(data_dir);
     }
-    let volume = match inspect(config, waits_for)? {
+    let volume = match inspect(config, waits_for, memory)? {
         ZooKeeperData::None => return Ok(data_dir),
         ZooKeeperData::Volume(volume) => volume,
         ZooKeeperData::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
@@ -84,7 +88,11 @@ pub(crate) fn has_taken_over(config: &DataConfig) -> bool {
 }
 
 /// Reads the files of ZooKeeper, if there are any and they are to be taken over.
-pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeeperData, RecoveryError> {
+pub fn inspect(
+    config: &DataConfig,
+    waits_for: &StartupStatus,
+    memory: MemoryCheck<'_>,
+) -> Result<ZooKeeperData, RecoveryError> {
     if !config.take_over_zookeeper {
         return Ok(ZooKeeperData::None);
     }
@@ -103,7 +111,7 @@ pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeep
         return Ok(ZooKeeperData::TakenBefore(signs));
     }
     let mut logged_at = Instant::now();
-    let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
+    let read = read_in_place(&config.data_dir, log_dir(config), memory, &mut |progress| {
         if logged_at.elapsed() >= PROGRESS_MS.to_duration() {
             logged_at = Instant::now();
             tracing::info!("taking over the ZooKeeper data: {progress}");
@@ -120,6 +128,9 @@ pub fn inspect(config: &DataConfig, waits_for: &StartupStatus) -> Result<ZooKeep
         Ok(None) => ZooKeeperData::None,
         // A transient error: the next start reads the files again.
         Err(error @ MigrationError::Running(_)) => return Err(RecoveryError::TakeOver(Box::new(error))),
+        Err(MigrationError::NoMemory { footprint }) => {
+            return Err(DataError::NoMemory { footprint: Some(footprint) }.into());
+        }
         Err(error) => ZooKeeperData::Unreadable(Box::new(error)),
     })
 }
@@ -303,8 +314,9 @@ fn current_epoch(data_dir: &Path) -> i64 {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use ostler_config::{Overrides, standalone_default};
-    use ostler_node::DataError;
     use ostler_storage::{Identity, SUBDIRECTORY};
     use ostler_types::Zxid;
 
@@ -329,10 +341,32 @@ pub(crate) mod tests {
     }
 
     fn start(config: &DataConfig) -> Result<Zxid, RecoveryError> {
-        let data_dir = open_standalone(config, &StartupStatus::default())?;
+        let data_dir = open_standalone(config, &StartupStatus::default(), &|_| true)?;
         let data = recovery::recover(data_dir, recovery::new_identity(), config)?.data;
         assert!(data.identity.restricts_http(), "a take-over founds a new cluster");
         Ok(data.state.last_zxid())
+    }
+
+    #[test]
+    fn a_volume_that_does_not_fit_reports_its_size_and_can_be_taken_over_later() {
+        let ((root, config), status) = (volume("stopped"), StartupStatus::default());
+        let steps = AtomicU64::new(0);
+        let step = || steps.fetch_add(1, Ordering::Relaxed);
+        let Ok(ZooKeeperData::Volume(whole)) = inspect(&config, &status, &|_| step() < u64::MAX) else {
+            panic!("the volume is intact")
+        };
+        let actual = whole.imported.state.footprint();
+        // In the snapshot, and at the end of the log.
+        for granted in [0, step() - 1] {
+            steps.store(0, Ordering::Relaxed);
+            let error = open_standalone(&config, &status, &|_| step() < granted).err();
+            let Some(RecoveryError::Data(DataError::NoMemory { footprint: Some(bytes) })) = error else {
+                panic!("{error:?}")
+            };
+            assert!((actual * 3 / 4..actual * 2).contains(&bytes), "{bytes} for {actual}");
+            assert!(!root.path().join(VERSION_2).join(FENCE).exists());
+        }
+        assert_eq!(start(&config).unwrap(), whole.age.zxid);
     }
 
     #[test]
@@ -394,7 +428,8 @@ pub(crate) mod tests {
         recovery::data_paths(&config)
             .mark_uninitialized(&data_dir, ostler_types::NodeId(identity.node_id))
             .unwrap();
-        let ZooKeeperData::Volume(half) = inspect(&config, &StartupStatus::default()).unwrap() else {
+        let ZooKeeperData::Volume(half) = inspect(&config, &StartupStatus::default(), &|_| true).unwrap()
+        else {
             panic!("it is there")
         };
         let age = half.age;

@@ -127,6 +127,9 @@ pub enum MigrationError {
     /// An argument of `--compare` cannot be used.
     #[error("cannot compare with {}: {}", .0.display(), .1)]
     Compare(PathBuf, String),
+    /// The tree does not fit into memory. It needs at least about `footprint` bytes.
+    #[error("not enough memory for the data")]
+    NoMemory { footprint: u64 },
     /// The new directory cannot be made.
     #[error(transparent)]
     NewData(#[from] NewDataError),

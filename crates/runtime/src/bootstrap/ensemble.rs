@@ -129,7 +129,7 @@ fn open_within(
             }
         };
     }
-    let data_dir = take_over::open_standalone(&config.data, waits_for)?;
+    let data_dir = take_over::open_standalone(&config.data, waits_for, limits.memory)?;
     let mut unborn = home.uninitialized_node(&data_dir).map_err(RecoveryError::from)?;
     let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
     if is_empty && !autocreate::allows_empty_tree(&config.data) {
@@ -528,7 +528,7 @@ mod tests {
         )
         .unwrap();
         assert!(matches!(
-            take_over::inspect(&config.data, &waits_for),
+            take_over::inspect(&config.data, &waits_for, &|_| true),
             Ok(take_over::ZooKeeperData::TakenBefore(_))
         ));
     }

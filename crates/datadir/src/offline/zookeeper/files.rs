@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use ostler_types::Zxid;
-use ostler_zkfiles::{SnapshotName, log_zxid};
+use ostler_zkfiles::{SnapshotName, log_zxid, logs_after};
 
 use super::{FENCE, VERSION_2};
 use crate::error::MigrationError;
@@ -36,6 +36,12 @@ impl Files {
         let mut logs = named(&log_dir, log_name)?;
         logs.sort_unstable();
         Ok(Files { snapshot_dir, log_dir, snapshots, logs })
+    }
+
+    /// Returns the logs that may have transactions after `zxid`.
+    pub(super) fn logs_after(&self, zxid: Zxid) -> &[(Zxid, PathBuf)] {
+        let first_zxids: Vec<Zxid> = self.logs.iter().map(|&(first, _)| first).collect();
+        &self.logs[self.logs.len() - logs_after(&first_zxids, zxid).len()..]
     }
 
     /// Whether ZooKeeper has created a separate directory for its log here. If that is empty, it has logged nothing; without

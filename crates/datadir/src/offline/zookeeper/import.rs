@@ -14,9 +14,10 @@ use super::client_export::{self, SeenZnode};
 use super::files::{Files, refuse_misplaced};
 use super::keeper::{self, KeeperFiles};
 use super::replay::{self, Replayed};
-use super::{Tell, VERSION_2};
+use super::{Tell, VERSION_2, footprint};
 use crate::error::MigrationError;
 use crate::offline::new_data::NewData;
+use crate::recovery::MemoryCheck;
 
 #[derive(Clone, Debug)]
 pub struct ImportOptions {
@@ -139,7 +140,7 @@ impl Source {
 
     fn replay(&self, ignore_gaps: bool, progress: Tell<'_>) -> Result<Replayed, MigrationError> {
         match self {
-            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, progress),
+            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, &|_| true, progress),
             Source::Keeper(files) => keeper::replay(files, ignore_gaps, progress),
         }
     }
@@ -196,19 +197,24 @@ pub(crate) struct ImportedState {
 /// Reads the files that ZooKeeper has in the directories of this server, if there are any.
 ///
 /// # Errors
-/// The files are unusable, or ZooKeeper is writing to them.
+/// The files are unusable or do not fit into memory, or ZooKeeper is writing to them.
 pub(crate) fn read_in_place(
     data_dir: &Path,
     log_dir: &Path,
+    memory: MemoryCheck<'_>,
     progress: Tell<'_>,
 ) -> Result<Option<ImportedState>, MigrationError> {
     refuse_misplaced(data_dir, log_dir)?;
     let Some(files) = Files::find(data_dir, log_dir)? else { return Ok(None) };
-    let (source, began) = (Source::ZooKeeper(files), SystemTime::now());
-    let replayed = source.replay(false, progress).map_err(|error| match error {
+    let began = SystemTime::now();
+    let replayed = replay::replay(&files, false, memory, progress).map_err(|error| match error {
         MigrationError::NoLog(dir) => MigrationError::NoLogToTakeOver(dir),
+        MigrationError::NoMemory { footprint: loaded } => {
+            MigrationError::NoMemory { footprint: footprint::of_files(&files).max(loaded) }
+        }
         error => error,
     })?;
+    let source = Source::ZooKeeper(files);
     if source.was_written_since(began) {
         return Err(MigrationError::Running(source.dirs()[1].to_owned()));
     }

@@ -16,7 +16,7 @@ impl LiveImport {
     /// Loads the newest intact snapshot in ZooKeeper's directories, if there is one.
     pub fn open(data_dir: &Path, log_dir: &Path, progress: Tell<'_>) -> Result<LiveImport, MigrationError> {
         refuse_misplaced(data_dir, log_dir)?;
-        Ok(LiveImport(Replay::begin(&Files::list(data_dir, log_dir)?, false, progress)?.0))
+        Ok(LiveImport(Replay::begin(&Files::list(data_dir, log_dir)?, false, &|_| true, progress)?.0))
     }
 
     /// Lists the log files by their first transactions, in ascending order.

@@ -5,6 +5,7 @@ mod client_export;
 mod export;
 mod fence;
 mod files;
+mod footprint;
 mod import;
 mod keeper;
 mod live;

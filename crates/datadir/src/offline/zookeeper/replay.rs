@@ -9,14 +9,15 @@ use ostler_platform::clock;
 use ostler_tree::{Importer, NewZnode, Stamp};
 use ostler_types::{SessionId, Zxid};
 use ostler_zkfiles::{
-    Change, Compression, Entry, LogReader, SnapshotReader, Transaction, TreeDigest, decompress, logs_after,
+    Change, Compression, Entry, LogReader, SnapshotReader, Transaction, TreeDigest, decompress,
     session_password,
 };
 
 use super::files::Files;
-use super::{PROGRESS_INTERVAL, Tell};
+use super::{PROGRESS_INTERVAL, Tell, footprint};
 use crate::error::{MigrationError, SnapshotProblem};
 use crate::offline::new_data::io_error;
+use crate::recovery::MemoryCheck;
 
 /// The result of replaying a snapshot and its log.
 pub(super) struct Replayed {
@@ -39,9 +40,10 @@ pub(super) struct Replayed {
 pub(super) fn replay(
     files: &Files,
     ignore_gaps: bool,
+    memory: MemoryCheck<'_>,
     progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
-    let (mut replay, written_until) = Replay::begin(files, ignore_gaps, progress)?;
+    let (mut replay, written_until) = Replay::begin(files, ignore_gaps, memory, progress)?;
     let zxid = replay.from;
     match files.logs.first() {
         // `snapshot.0` is the only snapshot until the first restart or `snapCount` transactions.
@@ -55,10 +57,8 @@ pub(super) fn replay(
         }
         _ => {}
     }
-    let first_zxids: Vec<Zxid> = files.logs.iter().map(|&(first, _)| first).collect();
-    let needed = logs_after(&first_zxids, zxid).len();
-    for (_, file) in &files.logs[files.logs.len() - needed..] {
-        replay.log(file, &mut *progress)?;
+    for (_, file) in files.logs_after(zxid) {
+        replay.log(file, memory, &mut *progress)?;
     }
     let log_end = replay.log_end;
     if log_end < zxid && is_transaction(zxid) && files.logs.last().is_some_and(|&(first, _)| first <= zxid) {
@@ -104,10 +104,10 @@ struct BaseState {
 impl BaseState {
     /// Loads the newest intact snapshot. ZooKeeper 3.4 writes no initial snapshot; until its first one, the log has
     /// everything.
-    fn find(files: &Files, progress: Tell<'_>) -> Result<BaseState, MigrationError> {
+    fn find(files: &Files, memory: MemoryCheck<'_>, progress: Tell<'_>) -> Result<BaseState, MigrationError> {
         let mut unusable = Vec::new();
         for (name, path) in &files.snapshots {
-            match load(path, name.compression, &mut *progress)? {
+            match load(path, name.compression, memory, &mut *progress)? {
                 Ok((importer, written_until)) => {
                     let skipped = |(file, problem): &(PathBuf, SnapshotProblem)| {
                         format!("skipped {}: {problem}", file.display())
@@ -133,15 +133,18 @@ impl BaseState {
 
 type Loaded = (Importer, Option<TreeDigest>);
 
-/// Reads a snapshot. Corruption is the inner error, which callers skip; failure to open the file is the outer one.
+/// Reads a snapshot. Corruption is the inner error, which callers skip; failure to open the file or a lack of
+/// memory is the outer one.
 fn load(
     path: &Path,
     compression: Compression,
+    memory: MemoryCheck<'_>,
     progress: Tell<'_>,
 ) -> Result<Result<Loaded, SnapshotProblem>, MigrationError> {
     let file = File::open(path).map_err(io_error("open", path))?;
     let input = decompress(compression, BufReader::with_capacity(1 << 20, file));
     let mut importer = Importer::new(ostler_platform::random::random_id());
+    let mut admitted = Ok(());
     let read = || -> Result<Option<TreeDigest>, SnapshotProblem> {
         let mut reader = SnapshotReader::open(input)?;
         let mut entries = 0;
@@ -151,7 +154,9 @@ fn load(
                 progress(format_args!("reading {}: {mib} MiB, {entries} entries", path.display()));
             }
             entries += 1;
-            match reader.next_entry()? {
+            let entry = reader.next_entry()?;
+            admitted = admit(entry.as_ref().map_or(0, footprint::of_entry), &importer, memory);
+            match entry.filter(|_| admitted.is_ok()) {
                 Some(Entry::Session { id, timeout_ms }) => open_session(&mut importer, id, timeout_ms),
                 Some(Entry::Acl { id, list }) => importer.acl(id, list),
                 Some(Entry::Znode(znode)) => {
@@ -162,7 +167,15 @@ fn load(
         }
     };
     let read = read();
-    Ok(read.map(|digest| (importer, digest)))
+    admitted.map(|()| read.map(|digest| (importer, digest)))
+}
+
+/// Asks for the memory to add this footprint, and as much again for the overhead of the allocator and the indexes.
+fn admit(bytes: u64, importer: &Importer, memory: MemoryCheck<'_>) -> Result<(), MigrationError> {
+    match memory(2 * bytes) {
+        true => Ok(()),
+        false => Err(MigrationError::NoMemory { footprint: importer.state().footprint() }),
+    }
 }
 
 /// A log being applied to a state.
@@ -182,9 +195,11 @@ impl Replay {
     pub(super) fn begin(
         files: &Files,
         ignore_gaps: bool,
+        memory: MemoryCheck<'_>,
         progress: Tell<'_>,
     ) -> Result<(Replay, Option<TreeDigest>), MigrationError> {
-        let BaseState { importer, zxid, snapshot, written_until, notes } = BaseState::find(files, progress)?;
+        let BaseState { importer, zxid, snapshot, written_until, notes } =
+            BaseState::find(files, memory, progress)?;
         let replay = Replay {
             from: zxid,
             log_end: Zxid::ZERO,
@@ -219,7 +234,12 @@ impl Replay {
         replayed
     }
 
-    fn log(&mut self, path: &Path, progress: Tell<'_>) -> Result<(), MigrationError> {
+    fn log(
+        &mut self,
+        path: &Path,
+        memory: MemoryCheck<'_>,
+        progress: Tell<'_>,
+    ) -> Result<(), MigrationError> {
         let damaged = |source| MigrationError::Log { file: path.to_owned(), source };
         let file = File::open(path).map_err(io_error("open", path))?;
         let mut reader = LogReader::open(file).map_err(damaged)?;
@@ -233,6 +253,11 @@ impl Replay {
             if !follows(last, next) {
                 self.gap(MigrationError::Gap { file: path.to_owned(), last, next })?;
             }
+            admit(
+                transaction.changes.iter().map(footprint::of_change).sum(),
+                &self.replayed.importer,
+                memory,
+            )?;
             self.apply(transaction);
             if self.replayed.transactions.is_multiple_of(PROGRESS_INTERVAL) {
                 let count = self.replayed.transactions;

@@ -39,7 +39,7 @@ fn quiet(_: fmt::Arguments<'_>) {}
 
 fn read(dir: &Path, ignore_gaps: bool) -> Result<(State, replay::Replayed), MigrationError> {
     let files = Files::find(dir, dir)?.expect("there are files");
-    let mut replayed = replay(&files, ignore_gaps, &mut quiet)?;
+    let mut replayed = replay(&files, ignore_gaps, &|_| true, &mut quiet)?;
     let importer = std::mem::replace(&mut replayed.importer, ostler_tree::Importer::new(0));
     // With gaps the digest is expected to differ.
     assert!(ignore_gaps || replayed.digest_matches != Some(false));

@@ -16,10 +16,10 @@ pub enum RecoveryError {
     Data(#[from] DataError),
     /// The sizes are in MiB.
     #[error(
-        "not enough memory for the data: its znodes and ACLs take up to about {footprint} MiB, and the limit is {limit} MiB. No data \
+        "not enough memory for the data: its znodes and ACLs take up to about {footprint} MiB, and {whose} is {limit} MiB. No data \
          is lost. Remedy: raise the limit to {needed} MiB or more"
     )]
-    NoMemory { footprint: u64, limit: u64, needed: u64 },
+    NoMemory { footprint: u64, whose: String, limit: u64, needed: u64 },
     /// A directory is missing and must not be created.
     #[error(
         "{} does not exist, and datadir.autocreate is false. Remedy: mount the volume, or correct dataDir or dataLogDir. For a \

@@ -382,3 +382,33 @@ fn a_server_without_memory_for_the_session_list_returns_its_pages() {
         });
     }
 }
+
+#[test]
+fn data_beyond_the_configured_limit_ends_a_start_or_a_take_over_with_a_sufficient_limit() {
+    let [own, taken] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let server = Server::start(own.path(), "");
+    block_on(async {
+        let client = server.client().await;
+        for number in 0..400 {
+            create(&client, number).await.unwrap();
+        }
+        client.close().await.unwrap();
+    });
+    server.stop();
+    let [from, into] = [&own, &taken].map(|dir| dir.path().join("data").display().to_string());
+    assert!(run(&["export-zookeeper", &from, "--into", &into]).status.success());
+    // An export has no log, which a take-over requires. This is the header of an empty one.
+    std::fs::write(format!("{into}/version-2/log.1"), b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0").unwrap();
+    for dir in [own.path(), taken.path()] {
+        let settings = |mib: &str| format!("takeOverZooKeeper=true\nmemoryLimit={mib}M");
+        let refused = run(&["serve", write_config(dir, &settings("64")).to_str().unwrap()]);
+        let said = text(&refused.stderr);
+        assert!(
+            refused.status.code() == Some(3) && said.contains("ostler.memoryLimit is 64 MiB"),
+            "{refused:?}"
+        );
+        let needed = said.split_once("raise the limit to ").unwrap().1.split(' ').next().unwrap();
+        let server = Server::start(dir, &settings(needed));
+        block_on(async { server.client().await.get_data("/n-399", false).await.unwrap() });
+    }
+}

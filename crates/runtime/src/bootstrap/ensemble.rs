@@ -84,7 +84,7 @@ pub fn open(
         ) => {
             let [footprint, limit, needed] =
                 [bytes, usage.limit, usage.limit_for(bytes)].map(|bytes| bytes.div_ceil(1 << 20));
-            Err(RecoveryError::NoMemory { footprint, limit, needed }.into())
+            Err(RecoveryError::NoMemory { footprint, whose: usage.whose.to_string(), limit, needed }.into())
         }
         (opened, _) => opened.inspect(|_| autocreate::remove_marker(&config.data)),
     }

@@ -74,7 +74,14 @@ struct Measurement {
 impl Memory {
     /// Returns the memory for a recovery. Beyond a limit that is not fatal, a server still starts, and refuses growth.
     pub(crate) fn before_start(limit: MemoryLimit) -> Memory {
-        let bounds = MemoryLimits::of(limit).map(MemoryLimits::fatal);
+        let bounds = MemoryLimits::of(limit);
+        if bounds.as_ref().is_some_and(MemoryLimits::may_be_hidden) {
+            tracing::warn!(
+                "no memory limit is visible in this container, so the machine's memory is assumed. If there is a limit \
+                 outside it, such as that of an ECS task, set ostler.memoryLimit, or the kernel may kill the server"
+            );
+        }
+        let bounds = bounds.map(MemoryLimits::fatal);
         Memory { bounds: bounds.map(OnceLock::from).unwrap_or_default(), ..Memory::default() }
     }
 

@@ -116,14 +116,24 @@ impl MemoryLimits {
         }
     }
 
-    /// Returns only those limits at which the kernel kills the process: neither the setting, nor `memory.high`, nor the limit of a
-    /// cgroup that may swap.
+    /// Returns only those limits at which the kernel may kill the process: neither `memory.high`, nor the limit of a cgroup that
+    /// may swap. The setting counts, because it may stand for a [hidden](Self::may_be_hidden) limit.
     pub(super) fn fatal(mut self) -> MemoryLimits {
         let has_swap = kib(&self.fields("proc/meminfo"), "SwapFree:").is_some_and(|free| free > 0);
         if has_swap && self.groups.iter().all(Cgroup::may_swap) {
             self.groups.clear();
         }
-        MemoryLimits { setting: None, counts_high: false, ..self }
+        MemoryLimits { counts_high: false, ..self }
+    }
+
+    /// Whether no limit is set or visible, while a cgroup namespace hides ancestors that may have one. Version 1 reports their limits.
+    pub(super) fn may_be_hidden(&self) -> bool {
+        // Every cgroup of version 2 has this file, except the true root.
+        let has_parent = |group: &Cgroup| group.directory.join("cgroup.type").exists();
+        self.setting.is_none()
+            && !self.groups.is_empty()
+            && self.groups.iter().all(has_parent)
+            && self.containers().1.is_empty()
     }
 
     /// Returns the limit that will be reached first, or `None` if none can be read.
@@ -304,9 +314,23 @@ mod tests {
                 .with("sys/fs/cgroup/memory.high", "104857600")
                 .with("sys/fs/cgroup/memory.swap.max", swap_max)
                 .with("proc/meminfo", &MACHINE.replace("   0 kB", &format!("{swap_free} kB")));
-            let limits = MemoryLimits::find(root.0.path(), NonZeroU64::new(MIB)).fatal();
+            let limits = MemoryLimits::find(root.0.path(), None).fatal();
             assert_eq!(limits.read().unwrap().limit, expected_mib * MIB);
         }
+    }
+
+    #[test]
+    fn the_setting_stands_for_a_limit_outside_the_namespace() {
+        let limits = |root: &Root, setting| MemoryLimits::find(root.0.path(), NonZeroU64::new(setting));
+        let host = Root::new()
+            .with("proc/self/mountinfo", MOUNTS)
+            .with("proc/self/cgroup", "0::/a\n")
+            .with("sys/fs/cgroup/a/cgroup.type", "domain\n");
+        assert!(!limits(&host, 0).may_be_hidden() && !limits(&Root::new(), 0).may_be_hidden());
+        let inside = host.with("sys/fs/cgroup/cgroup.type", "domain\n").with_group("", "max", 9, "");
+        assert!(limits(&inside, 0).may_be_hidden() && !limits(&inside, 64 * MIB).may_be_hidden());
+        assert_eq!(limits(&inside, 64 * MIB).fatal().read().unwrap().limit, 64 * MIB);
+        assert!(!limits(&inside.with_group("", "134217728", 9, ""), 0).may_be_hidden());
     }
 
     #[test]

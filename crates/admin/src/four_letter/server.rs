@@ -82,7 +82,7 @@ impl Trouble {
             Trouble::Memory(room) => Note::new(
                 Kind::CreatesRefused,
                 format!("{GROWTH_REFUSED}: {room} of memory are in use"),
-                format!("delete znodes, or raise {}", room.whose),
+                room.remedy(),
             ),
             Trouble::MemoryElsewhere(server) => {
                 let id = server.get();
@@ -226,7 +226,7 @@ pub(super) mod tests {
         let notes = vec![Trouble::Log(WriteFailureKind::Full).note()];
         let expected = "Note kinds: writes_refused/critical\nTrouble: writes are refused - the disk of dataLogDir is full; free some space\n";
         assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{STATISTICS}{expected}")));
-        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, whose: LimitSource::Container };
+        let room = MemoryUsage { limit: 64 << 20, used: 57 << 20, sockets: 0, whose: LimitSource::Container };
         let memory = trouble(Trouble::Memory(room)).unwrap();
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);

@@ -117,7 +117,7 @@ impl Metrics {
         Some(Note::new(
             Kind::MemoryLow,
             format!("{room} of memory are in use, and creates will be refused at {threshold} MiB"),
-            format!("delete znodes, or raise {}", room.whose),
+            room.remedy(),
         ))
     }
 

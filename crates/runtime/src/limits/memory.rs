@@ -190,8 +190,8 @@ impl Memory {
                 used = %room,
                 %limit,
                 "memory is short: creates and other writes that make the tree larger are refused \
-                 or delayed; all other requests are served. Delete znodes, or raise the \
-                 limit"
+                 or delayed; all other requests are served. Remedy: {}",
+                room.remedy()
             ),
             MemoryPressure::Low if before == MemoryPressure::Enough => {
                 tracing::warn!(used = %room, %limit, "memory is low: writes that make the tree larger will be refused near the limit")
@@ -267,7 +267,12 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let memory = Memory::default();
         memory.set(
-            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, whose: LimitSource::Container }),
+            Some(MemoryUsage {
+                limit: 128 * MIB,
+                used: 114 * MIB,
+                sockets: 0,
+                whose: LimitSource::Container,
+            }),
             MemoryPressure::Short,
         );
         assert_eq!(memory.headroom(), 2 * MIB);

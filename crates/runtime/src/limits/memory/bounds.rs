@@ -17,6 +17,8 @@ use crate::limits::cgroups::{Cgroup, CgroupVersion};
 pub struct MemoryUsage {
     pub limit: u64,
     pub used: u64,
+    /// The part of `used` in socket buffers. Only cgroup v2 counts them.
+    pub sockets: u64,
     pub whose: LimitSource,
 }
 
@@ -46,6 +48,18 @@ impl MemoryUsage {
     /// Returns the amount of memory that the tree must leave free.
     pub fn reserve(&self) -> u64 {
         (self.limit / 8).max(FIXED_BUFFERS.min(self.limit / 5)).clamp(RESERVE.0, RESERVE.1)
+    }
+
+    /// Returns the advice for a shortage, which names the socket buffers if they take half as much as the reserve.
+    pub fn remedy(&self) -> String {
+        let remedy = format!("delete znodes, or raise {}", self.whose);
+        if self.sockets < self.reserve() / 2 {
+            return remedy;
+        }
+        format!(
+            "reduce the clients' requests in flight (socket buffers hold {} MiB), {remedy}",
+            self.sockets >> 20
+        )
     }
 
     /// Returns the part of the reserve that neither reports nor a regrowing tree may use. It is for allocations that cannot ask first:
@@ -144,6 +158,7 @@ impl MemoryLimits {
         let setting = self.setting.map(|limit| MemoryUsage {
             limit: limit.get(),
             used: own,
+            sockets: 0,
             whose: LimitSource::Setting,
         });
         let groups = self.groups.iter().filter_map(|group| group.read((total, self.counts_high), own));
@@ -154,6 +169,7 @@ impl MemoryLimits {
             MemoryUsage {
                 limit: total,
                 used: free.map_or(own, |free| total.saturating_sub(free).max(own)),
+                sockets: 0,
                 whose: LimitSource::Machine,
             }
         });
@@ -231,7 +247,8 @@ impl Cgroup {
         let droppable = all.saturating_sub(shared).saturating_sub(mapped.min(active));
         let droppable = droppable + field(&stat, "slab_reclaimable").unwrap_or(0);
         let used = taken.saturating_sub(droppable);
-        Some((MemoryUsage { limit, used, whose: LimitSource::Container }, of_processes))
+        let sockets = field(&stat, "sock").unwrap_or(0);
+        Some((MemoryUsage { limit, used, sockets, whose: LimitSource::Container }, of_processes))
     }
 }
 
@@ -296,11 +313,24 @@ mod tests {
         let room = root.read(None).unwrap();
         // 20 MiB are page cache, of which 1 is shared memory and 5 are mapped and active. Another 1 is reclaimable
         // slab.
-        assert_eq!(room, MemoryUsage { limit: 128 * MIB, used: 49 * MIB, whose: LimitSource::Container });
+        assert_eq!(
+            room,
+            MemoryUsage { limit: 128 * MIB, used: 49 * MIB, sockets: 0, whose: LimitSource::Container }
+        );
         assert_eq!((room.left(), room.reserve(), room.spare()), (79 * MIB, 16 * MIB, 63 * MIB as i64));
         assert_eq!(format!("{room} ({})", room.whose), "49 of 128 MiB (the limit of the container)");
         let slowed = root.with("sys/fs/cgroup/memory.high", "104857600\n");
         assert_eq!(slowed.read(None).unwrap().limit, 100 * MIB, "from here on the process is slowed down");
+    }
+
+    #[test]
+    fn large_socket_buffers_are_named() {
+        let remedy = |mib: u64| {
+            let root = Root::new().with("proc/self/mountinfo", MOUNTS).with("proc/self/cgroup", "0::/\n");
+            root.with_group("", "67108864", 55, &format!("sock {}\n", mib * MIB)).read(None).unwrap().remedy()
+        };
+        assert!(remedy(21).contains("socket buffers hold 21 MiB"));
+        assert_eq!(remedy(1), "delete znodes, or raise the limit of the container");
     }
 
     #[test]
@@ -365,7 +395,8 @@ mod tests {
             .with(&memory("limit_in_bytes"), "9223372036854771712\n")
             .with(&memory("usage_in_bytes"), "41943040\n")
             .with(&memory("stat"), stat);
-        let expected = MemoryUsage { limit: 64 * MIB, used: 30 * MIB, whose: LimitSource::Container };
+        let expected =
+            MemoryUsage { limit: 64 * MIB, used: 30 * MIB, sockets: 0, whose: LimitSource::Container };
         assert_eq!(root.read(None), Some(expected), "a group outside the container has the limit");
         let own = root.with(&memory("limit_in_bytes"), "50331648\n");
         assert_eq!(own.read(None).unwrap().limit, 48 * MIB);
@@ -373,9 +404,10 @@ mod tests {
 
     #[test]
     fn without_a_group_the_machine_and_the_setting_count() {
-        let machine = MemoryUsage { limit: 16 << 30, used: 50 * MIB, whose: LimitSource::Machine };
+        let machine =
+            MemoryUsage { limit: 16 << 30, used: 50 * MIB, sockets: 0, whose: LimitSource::Machine };
         assert_eq!(Root::new().read(None), Some(machine), "others use the other half");
-        let set = MemoryUsage { limit: 100 * MIB, used: 50 * MIB, whose: LimitSource::Setting };
+        let set = MemoryUsage { limit: 100 * MIB, used: 50 * MIB, sockets: 0, whose: LimitSource::Setting };
         assert_eq!(Root::new().read(Some(100 * MIB)), Some(set));
         // The process with the most memory is the one to be killed.
         let largest = Root::new().with("proc/self/status", "VmRSS: 9437184 kB\n");

@@ -123,8 +123,12 @@ mod tests {
     #[test]
     fn a_command_leaves_memory_for_a_server() {
         let budget = |others: u64| {
-            let usage =
-                MemoryUsage { limit: 512 * MIB, used: (others + 2) * MIB, whose: LimitSource::Container };
+            let usage = MemoryUsage {
+                limit: 512 * MIB,
+                used: (others + 2) * MIB,
+                sockets: 0,
+                whose: LimitSource::Container,
+            };
             Room { usage, own: 2 * MIB, others: others * MIB }.budget() / MIB
         };
         assert_eq!([0, 300, 448, 476, 505].map(budget), [509, 180, 32, 12, 4]);

@@ -166,7 +166,8 @@ mod tests {
 
     /// The reserve is 16 MiB.
     fn renew(permit: &Permit<'_>, mib: u64, used_mib: u64) -> bool {
-        let usage = MemoryUsage { limit: 128 * MIB, used: used_mib * MIB, whose: LimitSource::Container };
+        let usage =
+            MemoryUsage { limit: 128 * MIB, used: used_mib * MIB, sockets: 0, whose: LimitSource::Container };
         permit.renew(&mut permit.grant.lock(), mib * MIB, usage).is_ok()
     }
 

@@ -74,7 +74,8 @@ mod tests {
 
     /// With 100 MiB the reserve is 12.5.
     fn pressure(detector: &mut PressureDetector, used_mib: u64, tree_mib: u64) -> MemoryPressure {
-        let room = MemoryUsage { limit: 100 * MIB, used: used_mib * MIB, whose: LimitSource::Container };
+        let room =
+            MemoryUsage { limit: 100 * MIB, used: used_mib * MIB, sockets: 0, whose: LimitSource::Container };
         detector.update(&room, || tree_mib * MIB)
     }
 

@@ -9,12 +9,13 @@ mod variables;
 use std::future::{Future, poll_fn};
 use std::io::Read;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path;
-use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::{Error, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use ostler_platform::side_task;
 use tokio::runtime::Runtime;
 
@@ -36,6 +37,10 @@ pub struct S3 {
     shown: String,
     prefix: String,
     store: AmazonS3,
+    /// The same bucket, for uploads with a checksum. Object Lock requires one, but some S3-compatible services reject it.
+    with_checksums: AmazonS3,
+    /// Set for Amazon S3, and once another service has asked for a checksum.
+    sends_checksums: AtomicBool,
     runtime: Runtime,
 }
 
@@ -62,15 +67,39 @@ impl S3 {
         }
         // Some S3-compatible services do not support bulk deletes.
         builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true").with_bucket_name(bucket);
-        let store = builder.build().map_err(|error| PlaceError::failed(&shown, error))?;
+        let store = builder.clone().build().map_err(|error| PlaceError::failed(&shown, error))?;
+        if builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_none() {
+            // The signature needs this hash anyway.
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        let with_checksums = builder.with_credentials(store.credentials().clone()).build();
+        let with_checksums = with_checksums.map_err(|error| PlaceError::failed(&shown, error))?;
+        let sends_checksums = AtomicBool::new(!variables::has_endpoint(settings));
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(side_task::isolate_thread).build();
         let runtime = runtime.map_err(|error| PlaceError::failed(&shown, error))?;
-        Ok(S3 { prefix: prefix.to_owned(), store, runtime, shown })
+        Ok(S3 { prefix: prefix.to_owned(), store, with_checksums, sends_checksums, runtime, shown })
     }
 
     fn path(&self, name: &str) -> Path {
         Path::from(format!("{}/{name}", self.prefix))
+    }
+
+    /// Uploads the first part of a file. Returns the upload if further parts may follow.
+    fn begin_upload(&self, name: &str, part: Bytes) -> Result<Option<Box<dyn MultipartUpload>>> {
+        let store =
+            if self.sends_checksums.load(Ordering::Relaxed) { &self.with_checksums } else { &self.store };
+        if part.len() < PART_BYTES {
+            return self.wait(name, store.put(&self.path(name), part.into())).map(|_| None);
+        }
+        let mut upload = self.wait(name, store.put_multipart(&self.path(name)))?;
+        self.wait(name, upload.put_part(part.into())).inspect_err(|_| self.abort(name, &mut *upload))?;
+        Ok(Some(upload))
+    }
+
+    fn abort(&self, name: &str, upload: &mut dyn MultipartUpload) {
+        // If this fails, the bucket's lifecycle rules must remove the parts.
+        let _ = self.wait(name, upload.abort());
     }
 
     /// Runs a request with a timeout.
@@ -86,6 +115,12 @@ impl S3 {
             Err(_) => Err(PlaceError::Slow { place: place(), seconds: OPERATION_TIMEOUT.as_secs() }),
         }
     }
+}
+
+/// The error code of such a refusal is the general `InvalidRequest`, so only the message tells.
+fn asks_for_checksum(error: &PlaceError) -> bool {
+    let text = error.to_string().to_ascii_lowercase();
+    text.contains("content-md5") || text.contains("x-amz-checksum")
 }
 
 /// Reduces an XML error response to its code and message. The rest may echo tokens from the request.
@@ -162,34 +197,27 @@ impl StorageBackend for S3 {
     }
 
     fn write(&self, name: &str, content: &mut dyn Read) -> Result<()> {
-        let path = self.path(name);
         let mut next = || {
             let mut part = Vec::with_capacity(PART_BYTES);
             let read = (&mut *content).take(PART_BYTES as u64).read_to_end(&mut part);
             read.map_err(|error| PlaceError::failed(name, error))?;
             Ok::<_, PlaceError>(part)
         };
-        let first = next()?;
-        if first.len() < PART_BYTES {
-            return self.wait(name, self.store.put(&path, first.into())).map(drop);
+        let first = Bytes::from(next()?);
+        let mut begun = self.begin_upload(name, first.clone());
+        if begun.as_ref().is_err_and(asks_for_checksum) {
+            self.sends_checksums.store(true, Ordering::Relaxed);
+            begun = self.begin_upload(name, first.clone());
         }
-        let mut upload = self.wait(name, self.store.put_multipart(&path))?;
-        let mut part = first;
-        let sent = loop {
-            if let Err(error) = self.wait(name, upload.put_part(part.into())) {
-                break Err(error);
+        drop(first);
+        let Some(mut upload) = begun? else { return Ok(()) };
+        let mut send_rest = || loop {
+            match next()? {
+                part if part.is_empty() => return self.wait(name, upload.complete()).map(drop),
+                part => self.wait(name, upload.put_part(part.into()))?,
             }
-            part = match next() {
-                Ok(part) if part.is_empty() => break self.wait(name, upload.complete()).map(drop),
-                Ok(part) => part,
-                Err(error) => break Err(error),
-            };
         };
-        if sent.is_err() {
-            // If the abort fails, the bucket's lifecycle rules must remove the parts.
-            let _ = self.wait(name, upload.abort());
-        }
-        sent
+        send_rest().inspect_err(|_| self.abort(name, &mut *upload))
     }
 
     fn remove(&self, name: &str) -> Result<()> {

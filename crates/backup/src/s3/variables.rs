@@ -11,9 +11,13 @@ pub fn known(settings: &StoreSettings) -> impl Iterator<Item = (&str, Key, &str)
     aws.filter_map(|(name, value)| Some((name, name.to_ascii_lowercase().parse().ok()?, value)))
 }
 
+pub fn has_endpoint(settings: &StoreSettings) -> bool {
+    known(settings).any(|(_, key, _)| matches!(key, Key::Endpoint | Key::S3Endpoint))
+}
+
 /// Returns the first invalid variable, with the remedy.
 pub fn check(settings: &StoreSettings) -> Result<(), String> {
-    let has_endpoint = known(settings).any(|(_, key, _)| matches!(key, Key::Endpoint | Key::S3Endpoint));
+    let has_endpoint = has_endpoint(settings);
     known(settings).try_for_each(|(name, key, value)| match problem(key, value, has_endpoint) {
         Some(problem) => Err(format!("{name} {problem}")),
         None => Ok(()),

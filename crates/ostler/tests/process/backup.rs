@@ -208,7 +208,17 @@ fn a_failing_bucket_delays_backups_but_no_client() {
 
 #[test]
 fn a_large_snapshot_goes_to_a_bucket_in_parts_and_old_ones_are_removed() {
+    back_up_in_parts(Behaviour::Well);
+}
+
+#[test]
+fn a_bucket_with_object_lock_gets_checksums() {
+    back_up_in_parts(Behaviour::ObjectLock);
+}
+
+fn back_up_in_parts(behaviour: Behaviour) {
     let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
+    s3.set_behaviour(behaviour);
     let server = serve(dir.path(), &s3, "ostler.backup.interval=1s\nostler.backup.keep=1s");
     let mut noise = 1u64;
     let mut next = || {

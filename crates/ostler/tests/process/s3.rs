@@ -29,6 +29,8 @@ pub enum Behaviour {
     NoRanges,
     /// Refuses to delete objects.
     NoDeletes,
+    /// Requires a checksum of uploads. Otherwise the mock rejects one, as some services do.
+    ObjectLock,
 }
 
 #[derive(Default)]
@@ -146,7 +148,17 @@ impl S3 {
         }
         let tag = || vec![("etag", "\"tag\"".to_owned())];
         let upload = query.get("uploadId");
+        let is_locked = state.behaviour == Behaviour::ObjectLock;
+        let has_checksum = headers.keys().any(|name| name.starts_with("x-amz-checksum-"));
         match (&**method, upload) {
+            _ if has_checksum && !is_locked => {
+                (400, vec![], b"<Error><Code>InvalidArgument</Code></Error>".to_vec())
+            }
+            ("PUT", _) if is_locked && !has_checksum => {
+                let told = "<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR x-amz-checksum- HTTP header is \
+                            required for Put Object requests with Object Lock parameters</Message></Error>";
+                (400, vec![], told.into())
+            }
             ("GET", _) if key.is_empty() => (200, vec![], state.list(query).into_bytes()),
             ("GET", _) => match state.objects.get(key) {
                 Some(object) => {

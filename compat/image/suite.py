@@ -158,6 +158,7 @@ def one_server(test: Test) -> None:
     variables = {"ZOO_4LW_COMMANDS_WHITELIST": "*"}
     server = test.start(variables=variables, volumes={"/data": data})
     server.serves()
+    answers(server, "grep", "^raft ", "/usr/share/doc/ostler/LIBRARIES", expected="Apache-2.0")
     answers(server, "zkServer.sh", "status", expected="Mode: standalone")
     answers(server, "bash", "-c", "echo ruok | nc localhost 2181 | grep imok")
     answers(server, "/bin/bash", "-c", "echo ruok | timeout 2 nc -w 2 -q 1 localhost 2181 | grep imok")

@@ -110,12 +110,13 @@ def base(packages: list[Package]) -> Files:
     return files
 
 
-def own(program: bytes, repository: Path) -> Files:
-    """The layer with Ostler."""
+def own(program: bytes, libraries: str, repository: Path) -> Files:
+    """The layer with Ostler. `libraries` has the licences of what the program is linked with."""
     files = Files()
     files.file("usr/local/bin/ostler", program, 0o755)
     for name in ("LICENSE-APACHE", "LICENSE-MIT"):
         files.file(f"usr/share/doc/ostler/{name}", (repository / name).read_bytes())
+    files.file("usr/share/doc/ostler/LIBRARIES", libraries.encode())
     for script in sorted((repository / "packaging" / "image" / "bin").iterdir()):
         files.file(f"{HOME}/bin/{script.name}", script.read_bytes(), 0o755)
     files.link("docker-entrypoint.sh", f"{HOME}/bin/docker-entrypoint.sh")

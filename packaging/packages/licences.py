@@ -1,4 +1,4 @@
-"""The licences of everything that is linked into the program, as its packages must show them."""
+"""The licences of everything that is linked into the program, as its packages and its image must show them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import toolchain
+import platforms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,9 +38,9 @@ def linked(triple: str, *, kerberos: bool) -> Iterator[dict[str, Any]]:
     """The packages that `ostler` is made of on a target of Rust, without those that only build or test it."""
     features = ["--features", "ostler/gssapi"] if kerberos else []
     command = ["cargo", "metadata", "--format-version=1", "--locked", *features, "--filter-platform", triple]
-    done = subprocess.run(command, cwd=toolchain.REPOSITORY, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=platforms.REPOSITORY, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise toolchain.SetupError(f"`{' '.join(command)}` failed:\n{done.stderr}")
+        raise ValueError(f"`{' '.join(command)}` failed:\n{done.stderr}")
     metadata = json.loads(done.stdout)
     packages = {package["id"]: package for package in metadata["packages"]}
     needs = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}

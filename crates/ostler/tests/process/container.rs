@@ -9,6 +9,9 @@ use ostler_testkit::skip::skip;
 
 use crate::server::{Server, command};
 
+/// The root of a cgroup namespace.
+const INNER: &str = "inner";
+
 /// A cgroup for a server, nested in the test's cgroup and removed on drop.
 pub struct Container(PathBuf);
 
@@ -52,11 +55,31 @@ impl Container {
 
     /// `MEMORY_PROGRAM` names another build than that of the tests.
     pub fn command(&self) -> Command {
-        let script = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display());
+        Container::after(&format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display()))
+    }
+
+    /// Like [`command`](Self::command), in a cgroup namespace below this cgroup, from which its limit is not visible. Needs cgroup v2.
+    pub fn command_in_namespace(&self) -> Command {
+        fs::create_dir_all(self.0.join(INNER)).unwrap();
+        fs::write(self.0.join("cgroup.subtree_control"), "+memory").unwrap();
+        Container::after(&format!(
+            "echo $$ > {}/{INNER}/cgroup.procs && exec /usr/bin/unshare --cgroup --mount sh -c \
+             'umount /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup && exec \"$@\"' sh \"$@\"",
+            self.0.display()
+        ))
+    }
+
+    fn after(script: &str) -> Command {
         let mut inside = Command::new("sh");
         let program = std::env::var_os("MEMORY_PROGRAM").unwrap_or_else(|| command().get_program().into());
-        inside.args(["-c", &script, "sh"]).arg(program).env_remove("OSTLER_LOG");
+        inside.args(["-c", script, "sh"]).arg(program).env_remove("OSTLER_LOG");
         inside
+    }
+
+    /// Returns a counter of `memory.stat`.
+    pub fn stat(&self, name: &str) -> u64 {
+        let stat = fs::read_to_string(self.0.join("memory.stat")).unwrap();
+        stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap().parse().unwrap()
     }
 
     /// The number of processes that the kernel has killed for lack of memory.
@@ -71,6 +94,7 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         // The cgroup is empty once its server has exited.
+        let _ = fs::remove_dir(self.0.join(INNER));
         let _ = fs::remove_dir(&self.0);
     }
 }

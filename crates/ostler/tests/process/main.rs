@@ -76,6 +76,7 @@ mod small_disk;
 mod snapshot;
 mod stall;
 mod status;
+mod stock_kernel;
 mod stop;
 mod storm;
 mod tenant_refusals;

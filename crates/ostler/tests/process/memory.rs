@@ -12,12 +12,12 @@ use crate::server::{Server, block_on, command, run, text, wait_for, write_config
 
 static VALUE: [u8; 200_000] = [b'x'; 200_000];
 
-async fn create(client: &Client, number: usize) -> Result<(), Error> {
+pub async fn create(client: &Client, number: usize) -> Result<(), Error> {
     client.create(&format!("/n-{number}"), &VALUE, &open_acl(), CreateMode::Persistent).await.map(drop)
 }
 
 /// Creates znodes until one is refused, and returns their count.
-async fn fill(client: &Client) -> usize {
+pub async fn fill(client: &Client) -> usize {
     for number in 0..5_000 {
         if let Err(error) = create(client, number).await {
             assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "after {number}: {error}");

@@ -126,6 +126,11 @@ impl StateReader {
         }
     }
 
+    /// Does not wait.
+    pub(crate) fn footprint(&self) -> u64 {
+        self.state.read().footprint()
+    }
+
     /// Does not wait: long commands do not change the membership. It is a copy, because callers go on to query the members, and the
     /// thread that serves those queries may need the lock to apply an entry.
     pub(crate) fn membership(&self) -> Membership {

@@ -9,6 +9,7 @@ use crate::container::Container;
 use crate::ensemble::{Ensemble, HTTP};
 use crate::http;
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
+use crate::upgrade_check::{check, reasons};
 
 static VALUE: [u8; 200_000] = [b'x'; 200_000];
 
@@ -394,6 +395,9 @@ fn data_beyond_the_configured_limit_ends_a_start_or_a_take_over_with_a_sufficien
         }
         client.close().await.unwrap();
     });
+    write_config(own.path(), "memoryLimit=64M");
+    let (status, answer) = check(&server.address.to_string(), &[]);
+    assert!(status == 1 && reasons(&answer).contains("may not fit"), "{answer:#}");
     server.stop();
     let [from, into] = [&own, &taken].map(|dir| dir.path().join("data").display().to_string());
     assert!(run(&["export-zookeeper", &from, "--into", &into]).status.success());

@@ -70,9 +70,13 @@ impl MemoryUsage {
 
     /// Returns a limit for a tree of this footprint, which does not fit into the current one.
     pub(crate) fn limit_for(&self, footprint: u64) -> u64 {
+        MemoryUsage::needed_for(footprint).max(self.limit + self.limit / 4)
+    }
+
+    /// Returns a limit with which a tree of this footprint can be loaded.
+    pub fn needed_for(footprint: u64) -> u64 {
         // The allocator's overhead, the reserve and the buffers, and the program.
-        let needed = footprint.saturating_add(footprint / 2).saturating_add(PROGRAM_BYTES);
-        needed.max(self.limit + self.limit / 4)
+        footprint.saturating_add(footprint / 2).saturating_add(PROGRAM_BYTES)
     }
 
     /// Returns the free memory beyond the reserve; negative if the reserve is in use.

@@ -1,15 +1,16 @@
-//! Checks the identity, the directories and the ports that the next start would use.
+//! Checks the identity, the directories, the memory and the ports that the next start would use.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::num::NonZeroU32;
 use std::path::Path;
 
-use ostler_config::{ListenAddress, ServerConfig};
+use ostler_config::{ListenAddress, MemoryLimit, ServerConfig};
 use ostler_datadir::autocreate;
 use ostler_datadir::recovery::{RecoveryError, directories};
 use ostler_engine::identity::{leads_to, share_address};
 use ostler_platform::listen::{self, PortUse};
+use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_storage::{RealDisk, stored_identity};
 use ostler_types::member::ServerSpec;
 use rustix::fs::Access;
@@ -54,6 +55,7 @@ fn reaches(line: &ServerSpec, member: &ServerSpec) -> bool {
 
 pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
     check_data(server, next)?;
+    check_memory(server, next)?;
     if let Some(audit) = next
         .audit
         .as_ref()
@@ -65,6 +67,21 @@ pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), St
         }
     }
     check_ports(server, next)
+}
+
+/// The running limit keeps the data within what a start can load, but a lower one does not.
+fn check_memory(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+    let bytes = |config: &ServerConfig| {
+        if let MemoryLimit::AtMost(bytes) = config.memory_limit { bytes.get() } else { u64::MAX }
+    };
+    let needed = MemoryUsage::needed_for(server.state.footprint()).min(bytes(&server.config));
+    if bytes(next) < needed {
+        return Err(format!(
+            "its data may not fit into the new ostler.memoryLimit; set at least {}M",
+            needed.div_ceil(1 << 20)
+        ));
+    }
+    Ok(())
 }
 
 fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {

@@ -71,12 +71,6 @@ impl Listener {
         Ok(Listener { clients, linearizable, secure })
     }
 
-    /// Fixes the size of the receive buffers of new connections. It must be set before the handshake, which announces a window.
-    pub fn limit_receive_buffers(&self, bytes: usize) -> std::io::Result<()> {
-        // Linux doubles the value, to allow for its overhead.
-        self.all().try_for_each(|(socket, _)| SockRef::from(socket).set_recv_buffer_size(bytes / 2))
-    }
-
     /// Returns the address of the plaintext client port, if any.
     pub fn address(&self) -> std::io::Result<Option<SocketAddr>> {
         first_address(&self.clients)
@@ -376,12 +370,10 @@ mod tests {
     fn accepted_sockets_inherit_the_options_of_their_port() {
         for tcp_keep_alive in [true, false] {
             let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
-            listener.limit_receive_buffers(50_000).unwrap();
             for (socket, _) in listener.all() {
                 let _client = std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap();
                 socket.set_nonblocking(false).unwrap();
                 let (accepted, _) = socket.accept().unwrap();
-                assert!(SockRef::from(&accepted).recv_buffer_size().unwrap() <= 50_000);
                 assert!(accepted.nodelay().unwrap());
                 assert_eq!(SockRef::from(&accepted).keepalive().unwrap(), tcp_keep_alive);
             }

@@ -36,8 +36,6 @@ pub struct Sizes {
     pub backup: usize,
     /// Entries that wait for the audit log.
     pub audit: usize,
-    /// The kernel's receive buffer of each client connection. With `None`, the kernel lets it grow to several MiB.
-    pub receive_buffer: Option<usize>,
     /// Number of I/O threads (not bytes). Each may hold a few requests of the largest size.
     pub workers: usize,
     /// A log segment. Recovery holds half of one in memory.
@@ -58,7 +56,7 @@ const ONE_ARENA_CONF: &str = "narenas:1";
 /// Also returns freed memory after half a second instead of ten. Under load that saves a sixth of a 64 MiB container,
 /// at a small CPU cost for writes.
 const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
-/// With more memory, neither that delay nor the socket buffers matter.
+/// With more memory the delay does not matter.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
 /// Huge pages pay off only with millions of znodes, which need a limit of this order.
 const HUGE_PAGES_BYTES: u64 = 4 << 30;
@@ -129,9 +127,6 @@ impl Sizes {
             backlog: part(32, 2 * MIB, 256 * MIB),
             backup: part(256, 256 * KIB, 8 * MIB),
             audit: part(32, MIB, 32 * MIB),
-            receive_buffer: limit
-                .is_some_and(|limit| limit < LOW_MEMORY_BYTES)
-                .then(|| part(1_024, 64 * KIB, MIB)),
             workers,
             segment: part(32, MIB, 1_024 * MIB) as u64 / PAGE * PAGE,
         }
@@ -163,7 +158,6 @@ mod tests {
             backlog: 2 * MIB,
             backup: 256 * KIB,
             audit: 2 * MIB,
-            receive_buffer: Some(64 * KIB),
             workers: 1,
             segment: 2 << 20,
         };
@@ -182,7 +176,6 @@ mod tests {
             backlog: 256 * MIB,
             backup: 8 * MIB,
             audit: 32 * MIB,
-            receive_buffer: None,
             workers: 8,
             segment: 1 << 30,
         };

@@ -129,7 +129,11 @@ fn all_servers_remember_a_crash_and_a_lost_quorum() {
 
 #[test]
 fn servers_without_http_report_their_stalls_refusals_and_details() {
-    let (ensemble, http) = form(3, &[1], "maxCnxns=5");
+    // Servers that agree on a secret renew their links, and server 3 must have both when it freezes.
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "0123456789abcdef".repeat(4)).unwrap();
+    let (ensemble, http) =
+        form(3, &[1], &format!("maxCnxns=5\nquorum.secretFile={}", secret.path().display()));
     let page = wait_for("the details of server 3", || {
         Some(get(&http, 1, "servers/3", "")).filter(|page| page["disks"].is_array())
     });

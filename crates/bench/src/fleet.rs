@@ -30,6 +30,37 @@ pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Sessions per loopback source address. Finding a free port gets slow when many are in use.
 const SESSIONS_PER_SOURCE: usize = 2000;
 
+/// Closes that are sent before the heartbeats of the other sessions get their turn.
+const CLOSES_AT_ONCE: usize = 256;
+/// While closes are sent, the sockets are read at this interval. It bounds the error of [`Silences`].
+const READ_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The intervals in which connected sessions have received nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Silences {
+    /// Of sessions that are open.
+    pub(super) longest: Duration,
+    /// The number that lasted two thirds of the timeout, after which a stock client abandons its connection.
+    pub(super) read_timeouts: u64,
+    /// The same for sessions that wait for the reply to their close, and so send no heartbeat.
+    pub(super) close_timeouts: u64,
+}
+
+impl Silences {
+    fn record(&mut self, socket: &Socket, now: Instant, timeout: Duration) {
+        let silence = now - socket.last_received;
+        let timeouts = u64::from(silence >= timeout * 2 / 3);
+        match socket.phase {
+            Phase::Open => {
+                self.longest = self.longest.max(silence);
+                self.read_timeouts += timeouts;
+            }
+            Phase::Closing => self.close_timeouts += timeouts,
+            Phase::Handshake | Phase::Closed => {}
+        }
+    }
+}
+
 /// Callbacks for the frames and state changes of sessions.
 pub(super) trait Handler {
     /// Called before a batch of replies for session `index`.
@@ -68,6 +99,7 @@ pub(super) struct Fleet {
     ping_interval: Duration,
     ping: Vec<u8>,
     handshakes: usize,
+    silences: Silences,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +118,7 @@ struct Socket {
     /// Index of its server in `addresses`.
     server: usize,
     last_sent: Instant,
+    last_received: Instant,
     /// An incomplete frame.
     partial: Vec<u8>,
     out: Vec<u8>,
@@ -125,6 +158,7 @@ impl Fleet {
             ping_interval: Duration::MAX,
             ping,
             handshakes: HANDSHAKES,
+            silences: Silences::default(),
         })
     }
 
@@ -162,6 +196,7 @@ impl Fleet {
             password: ostler_wire::connect::OSTLER_CLIENT,
             server,
             last_sent: Instant::now(),
+            last_received: Instant::now(),
             partial: Vec::new(),
             out: Vec::new(),
             sent: 0,
@@ -229,19 +264,50 @@ impl Fleet {
     }
 
     /// Closes these sessions without calling [`Handler::on_closed`].
-    pub(super) fn end(&mut self, sessions: std::ops::Range<usize>) -> Result<()> {
+    fn end(&mut self, sessions: std::ops::Range<usize>) -> Result<()> {
         let mut close = Vec::new();
         Request::CloseSession.encode(Xid(i32::MAX), &mut close);
-        for index in sessions.clone() {
+        for index in sessions {
+            if index.is_multiple_of(CLOSES_AT_ONCE) {
+                self.send_heartbeats()?;
+            }
             let socket = &mut self.sockets[index];
+            if matches!(socket.phase, Phase::Closing | Phase::Closed) {
+                continue;
+            }
             self.opened -= usize::from(socket.phase == Phase::Open);
             socket.phase = Phase::Closing;
             socket.out.extend_from_slice(&close);
             socket.flush(index)?;
         }
-        let sockets = &self.sockets;
-        self.pings.retain(|&(_, index)| sockets[index].phase == Phase::Open);
         Ok(())
+    }
+
+    /// Like [`end`](Self::end), while the other sessions continue.
+    pub(super) fn end_with(
+        &mut self,
+        sessions: std::ops::Range<usize>,
+        handler: &mut impl Handler,
+    ) -> Result<()> {
+        let mut last_read = Instant::now();
+        for first in sessions.clone().step_by(CLOSES_AT_ONCE) {
+            self.end(first..sessions.end.min(first + CLOSES_AT_ONCE))?;
+            if last_read.elapsed() >= READ_INTERVAL {
+                self.poll_once(Duration::ZERO, handler)?;
+                while self.events.iter().count() == self.events.capacity() {
+                    self.poll_once(Duration::ZERO, handler)?;
+                }
+                last_read = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the silences since the last call, including those that continue.
+    pub(super) fn take_silences(&mut self) -> Silences {
+        let (now, timeout) = (Instant::now(), self.granted());
+        self.sockets.iter().for_each(|socket| self.silences.record(socket, now, timeout));
+        std::mem::take(&mut self.silences)
     }
 
     /// Returns the number of these sessions that have a connection.
@@ -288,10 +354,13 @@ impl Fleet {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             other => other.map_err(BenchError::Poll)?,
         }
+        let (now, timeout) = (Instant::now(), self.granted());
         for event in &self.events {
             let index = event.token().0;
             let socket = &mut self.sockets[index];
             if event.is_readable() {
+                self.silences.record(socket, now, timeout);
+                socket.last_received = now;
                 let ends = event.is_read_closed();
                 let was_open = socket.phase == Phase::Open;
                 if let Some(granted_ms) = socket.read(index, ends, &mut self.scratch, handler)? {
@@ -345,12 +414,9 @@ impl Fleet {
 
     /// Closes every session and waits for the server to close the connections.
     pub(super) fn close(mut self) -> Result<()> {
-        let open = (0..self.sockets.len()).filter(|&index| self.sockets[index].phase != Phase::Closed);
-        for index in open.collect::<Vec<_>>() {
-            self.end(index..index + 1)?;
-        }
-        let deadline = Instant::now() + REPLY_TIMEOUT;
         let all = 0..self.sockets.len();
+        self.end(all.clone())?;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         while self.connected(all.clone()) > 0 {
             if Instant::now() > deadline {
                 let unanswered = self.connected(all);

@@ -119,6 +119,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     crowd.coordinate(&mut fleet, args)?;
     let opened = UsageSample::now(&pids)?;
     let since = ThreadUsageSample::now();
+    fleet.take_silences();
     probes.stage(Stage::Storm);
     eprintln!("starting the storm");
     let happened = Instant::now();
@@ -140,6 +141,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let crowd_cpu = since.until_now();
     crowd.live(&mut fleet, COOL_DOWN, |_| false)?;
     crowd.coordinate(&mut fleet, args)?;
+    let silences = fleet.take_silences();
     let probes = probes.stop()?;
     fleet.close()?;
 
@@ -170,6 +172,9 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
         gone_early: if ephemerals_gone { crowd.early } else { crowd.gone as u64 },
         lateness_ms: (!crowd.lateness.is_empty()).then(|| latency(&crowd.lateness).in_milliseconds()),
         watch_events: crowd.events,
+        longest_silence_seconds: silences.longest.as_secs_f64(),
+        read_timeouts: silences.read_timeouts,
+        close_timeouts: silences.close_timeouts,
         reads_idle: latency(&probes.reads[0]),
         verdict: find_bottleneck(&probes.generator, None, None, reads.p50, reads.p99, Some(schedule)),
         reads_storm: reads,
@@ -196,7 +201,7 @@ fn trigger_event(args: &StormArgs, fleet: &mut Fleet, crowd: &mut StormSessions)
             crowd.deadlines = (0..victims).map(|index| fleet.last_sent(index) + fleet.granted()).collect();
             fleet.cut(0..victims);
         }
-        StormEvent::Close => fleet.end(0..victims)?,
+        StormEvent::Close => fleet.end_with(0..victims, crowd)?,
         StormEvent::Reconnect | StormEvent::Move => {
             fleet.cut(0..victims);
             crowd.returning = victims;

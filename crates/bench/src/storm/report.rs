@@ -34,6 +34,12 @@ pub(super) struct StormMeasurement {
     /// Delay from each session's deadline to the watch event for its ephemeral znode.
     pub(super) lateness_ms: Option<Latency>,
     pub(super) watch_events: u64,
+    /// The longest time in which an open session received nothing. Heartbeats are a third of the timeout apart.
+    pub(super) longest_silence_seconds: f64,
+    /// Number of silences of at least two thirds of the timeout.
+    pub(super) read_timeouts: u64,
+    /// The same for victims that wait for the reply to their close.
+    pub(super) close_timeouts: u64,
     /// Probe latencies in microseconds, before and during the storm.
     pub(super) reads_idle: Latency,
     pub(super) reads_storm: Latency,
@@ -79,6 +85,11 @@ impl Report for StormMeasurement {
             out,
             "  lost        {} bystander sessions; {} refused, {} ephemerals deleted early; {} watch events",
             self.innocents_lost, self.refused, self.gone_early, self.watch_events
+        )?;
+        writeln!(
+            out,
+            "  silence     at most {:.1} s; {} times for two thirds of the timeout, and {} times after a close",
+            self.longest_silence_seconds, self.read_timeouts, self.close_timeouts
         )?;
         write_latency(out, "reads idle", &self.reads_idle)?;
         write_latency(out, "     storm", &self.reads_storm)?;

@@ -249,5 +249,6 @@ impl Frontend {
             self.commands.tickets.add(start..self.commands.len(), ticket);
         }
         self.track_write(id, request.released(0));
+        self.flow.mark_ending(&mut self.connections[id]);
     }
 }

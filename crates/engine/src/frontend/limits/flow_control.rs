@@ -60,6 +60,8 @@ pub(in crate::frontend) struct ConnectionFlow {
     is_runnable: bool,
     /// Set while deferred requests wait only because the client does not read its output.
     waits_for_own_output: bool,
+    /// Whether the queue has the close of the session. It stays there until the connection is removed.
+    is_ending: bool,
     input: PartialInput,
     requests: Permit,
     output: Permit,
@@ -114,7 +116,10 @@ impl ConnectionFlow {
 pub(in crate::frontend) struct FlowControl {
     /// Number of requests that are in flight, pipelined or deferred.
     outstanding: usize,
-    /// The value of `outstanding` that the other frontends know.
+    /// Number of connections with `is_ending`. Thousands of closes wait for seconds, and must not use up the limit of the
+    /// remaining sessions.
+    ending: usize,
+    /// The number of [limited](Self::limited) requests that the other frontends know.
     reported: usize,
     /// The part of the global limit that they left unused at the time.
     spare: usize,
@@ -182,6 +187,16 @@ impl FlowControl {
         self.update_held(connection, |queue| queue.push_write(request, sequence));
     }
 
+    /// Records that a connection's newest write closes its session.
+    pub(in crate::frontend) fn mark_ending(&mut self, connection: &mut Connection) {
+        self.ending += usize::from(!std::mem::replace(&mut connection.flow.is_ending, true));
+    }
+
+    /// The outstanding requests that count against the limit of the server.
+    fn limited(&self) -> usize {
+        self.outstanding.saturating_sub(self.parked.requests + self.ending)
+    }
+
     /// Like [`update_queue`](Self::update_queue), for a change that affects neither delayed requests nor pipelined reads.
     #[inline]
     fn update_held<T>(
@@ -237,6 +252,7 @@ impl FlowControl {
         self.accounts.close(&mut connection.holder);
         self.output.release(&mut connection.flow.output);
         self.events -= connection.flow.events;
+        self.ending -= usize::from(connection.flow.is_ending);
         self.stop_waiting(&mut connection);
         connection
     }
@@ -248,7 +264,7 @@ impl FlowControl {
     /// Exchanges the counts of outstanding requests with the other frontends. A session is served by one frontend, and
     /// would otherwise be limited to that frontend's share however idle the others are.
     pub(in crate::frontend) fn report_outstanding(&mut self, settings: &FrontendSettings) {
-        let outstanding = self.outstanding - self.parked.requests;
+        let outstanding = self.limited();
         let reported = std::mem::replace(&mut self.reported, outstanding);
         self.spare = settings.admission.spare_requests(reported, outstanding);
     }
@@ -373,8 +389,7 @@ impl FlowControl {
     }
 
     fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
-        let exempt = long_replies + self.output.waiting.len() + self.parked.requests;
-        let outstanding = self.outstanding.saturating_sub(exempt);
+        let outstanding = self.limited().saturating_sub(long_replies + self.output.waiting.len());
         outstanding < settings.outstanding_limit.max(self.spare)
             && self.shared_bytes(settings) < held_limit(settings)
     }
@@ -531,6 +546,7 @@ impl FlowControl {
             self.output.waiting.len(),
             sum(&|flow| flow.queue.waits_for(Wait::OutputBudget).into())
         );
+        debug_assert_eq!(self.ending, sum(&|flow| flow.is_ending.into()));
         debug_assert_eq!(self.events, sum(&|flow| flow.events));
         debug_assert_eq!(self.input.used(), sum(&ConnectionFlow::reserved_input));
         debug_assert_eq!(self.unreserved_input, sum(&|flow| flow.input.unreserved));
@@ -556,7 +572,8 @@ impl FlowControl {
             outstanding,
             reported: _,
             spare: _,
-            // A part of the outstanding requests.
+            // Parts of the outstanding requests.
+            ending: _,
             parked: _,
             requests,
             estimates,

@@ -257,3 +257,18 @@ fn default_admission_has_no_disk_reserve_and_no_memory_limit() {
     assert!(Open.deletes_allowed() && !Full.deletes_allowed());
     assert_eq!((Full.growth_allowed(), Full.memory_left()), (true, u64::MAX));
 }
+
+#[test]
+fn closing_sessions_leave_the_limit_of_requests_to_the_others() {
+    let (mut frontend, _, [writer, closing @ ..]) = with_sessions::<9>();
+    frontend.settings.outstanding_limit = 4;
+    for id in closing {
+        send(&mut frontend, id, &Request::CloseSession, START);
+    }
+    frontend.receive(writer, &encoded(&set(b"x")).repeat(9), START);
+    assert_eq!(outstanding(&frontend)[0], 4);
+    for id in closing {
+        end(&mut frontend, id, START);
+    }
+    assert_eq!(outstanding(&frontend), [4]);
+}

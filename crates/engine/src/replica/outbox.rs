@@ -89,6 +89,9 @@ impl Outbox {
 
 /// Adds the size of `items` to `bytes`. Returns `None` if the frontend must be woken.
 fn add_unwatched(bytes: usize, items: &[Published], inbox: &Inbox) -> Option<usize> {
+    if inbox.is_announced() {
+        return None;
+    }
     // A reply follows its changes, and saves the test of them.
     items.iter().rev().try_fold(bytes, |bytes, item| {
         let Published::Changed(change) = item else { return None };

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ostler_tree::{Change, EndCause, PackedChanges, Pin, Verdict};
 use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use ostler_watches::WatchFilter;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::ConnToken;
 use crate::disconnect::Disconnect;
@@ -119,25 +119,33 @@ pub struct Inbox {
 impl Inbox {
     /// Adds a publication. The caller holds the state's write lock. Returns whether the frontend must be woken.
     pub fn push(&self, publication: Publication) -> bool {
-        let mut queue = self.queue.lock();
-        queue.push_back(publication);
-        self.waiting.store(true, Ordering::Release);
+        let _queue = self.enqueue(publication);
         !self.is_announced.swap(true, Ordering::Relaxed)
     }
 
     /// Like [`push`](Self::push), for changes that can wait until the frontend runs for another reason.
     pub(crate) fn push_unannounced(&self, publication: Publication) {
+        drop(self.enqueue(publication));
+    }
+
+    #[inline]
+    fn enqueue(&self, publication: Publication) -> MutexGuard<'_, VecDeque<Publication>> {
         let mut queue = self.queue.lock();
         queue.push_back(publication);
         self.waiting.store(true, Ordering::Release);
+        queue
+    }
+
+    /// The caller holds the state's write lock.
+    pub(crate) fn is_announced(&self) -> bool {
+        self.is_announced.load(Ordering::Relaxed)
     }
 
     /// Returns the changes that wait without a wake-up.
     #[cfg(feature = "simulation")]
     pub(crate) fn unannounced(&self) -> Vec<Arc<Change>> {
         let queue = self.queue.lock();
-        let items =
-            queue.iter().filter(|_| !self.is_announced.load(Ordering::Relaxed)).flat_map(|it| &it.items);
+        let items = queue.iter().filter(|_| !self.is_announced()).flat_map(|it| &it.items);
         items
             .filter_map(
                 |item| if let Published::Changed(change) = item { Some(change.clone()) } else { None },

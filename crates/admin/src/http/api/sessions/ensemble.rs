@@ -19,7 +19,7 @@ const SESSIONS_PER_LOCK: usize = 250;
 /// Memory that the findings need for most sessions: a time, in a list that grows.
 const FINDING_BYTES: u64 = 16;
 
-/// What is known about the sessions of all servers.
+/// The merged session lists of all servers.
 pub(crate) struct EnsembleSessions {
     pub(super) now_ms: i64,
     /// Kept only if memory is ample.

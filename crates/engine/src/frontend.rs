@@ -379,7 +379,7 @@ impl Frontend {
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
-            self.lists.drop_idle(now);
+            self.maintain_lists(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder, now);
             waiting.extend(self.flow.paused());
             let recorder = &*self.settings.recorder;
@@ -467,11 +467,11 @@ impl Frontend {
     pub fn output_progress(&mut self, id: ConnId, now: MonoTime) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.is_in_flush = false;
-        if connection.output.unsent().is_empty() {
+        if connection.output.has_unsent() {
+            connection.output.block(now);
+        } else {
             connection.output.blocked = None;
             connection.output.shrink(&mut self.buffer_pool);
-        } else {
-            connection.output.block(now);
         }
         self.flow.output_written(connection, &self.settings);
         self.resume_if_ready(now);
@@ -500,7 +500,7 @@ impl Frontend {
     /// Whether the connection is closing and all its output is written. Call this after
     /// [`output_progress`](Self::output_progress), which may add output.
     pub fn is_finished(&self, id: ConnId) -> bool {
-        self.connections.get(id).is_some_and(|c| c.end.is_some() && c.output.unsent().is_empty())
+        self.connections.get(id).is_some_and(|c| c.end.is_some() && !c.output.has_unsent())
     }
 
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has already

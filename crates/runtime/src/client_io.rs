@@ -2,5 +2,6 @@
 
 pub mod acceptor;
 pub mod logins;
+mod socket_buffers;
 pub mod tls;
 pub mod worker;

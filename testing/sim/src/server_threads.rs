@@ -714,10 +714,8 @@ impl World {
         let worker = &mut process.workers[frontend];
         worker.frontend.record_latencies(|| now);
         let Some(output) = worker.frontend.output(id) else { return };
-        let fits = output.unsent().len().min(room);
-        let bytes = output.unsent()[..fits].to_vec();
-        output.advance(bytes.len());
-        let is_choked = !output.unsent().is_empty();
+        let bytes = output.take(room);
+        let is_choked = output.has_unsent();
         worker.frontend.output_progress(id, now);
         let end = worker.frontend.end_of(id);
         self.sockets[socket].generation =

@@ -235,6 +235,11 @@ impl Connection {
         self.accepted_at.is_some()
     }
 
+    /// A transport encodes the bytes for each connection.
+    pub(super) fn can_share_output(&self) -> bool {
+        self.transport.is_none() && !self.output.has_shared()
+    }
+
     /// Whether the server owes the next step. Some libraries send no ping meanwhile.
     pub(super) fn waits_for_server(&self) -> bool {
         self.has_sent_all() && (self.is_attaching() || !self.queue().is_empty())

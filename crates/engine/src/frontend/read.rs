@@ -236,6 +236,12 @@ impl Frontend {
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let result =
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
+        if result == Ok(false) && query.is_some() && cursor.may_be_cached() {
+            let may_share = connection.can_share_output() && connection.output.reserved() == 0;
+            let output = (&mut connection.output, may_share);
+            return ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
+                .map(|_| Ok(()));
+        }
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             self.note_denied(cx.id, request, cursor.denied, cx.now);
@@ -257,8 +263,9 @@ impl Frontend {
                 self.note_denied(cx.id, request, None, cx.now);
             }
         }
-        let (connection, op) = (&self.connections[cx.id], request.operation.nearest());
-        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        let (connection, op) = (&mut self.connections[cx.id], request.operation.nearest());
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output())
+            + connection.output.take_new_shared_len();
         if bytes > LARGE_REPLY_BYTES {
             self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
         }

@@ -199,6 +199,58 @@ fn a_list_is_encoded_again_only_when_its_children_change() {
 }
 
 #[test]
+fn readers_of_one_list_share_its_names_also_after_a_change() {
+    let plain = |op: OpCode| (op.code(), body("/p", &[0]));
+    for read in
+        [plain(OpCode::GetChildren), plain(OpCode::GetChildren2), names("/p"), (506, body("/p", &[0; 4]))]
+    {
+        let mut server = Server::crowded(50);
+        let (_, expected, _) = server.call(&read);
+        let readers = [server.ask(&read), server.ask(&read)];
+        let [first, second] =
+            readers.map(|id| server.frontend.output(id).unwrap().slices()[1].as_ptr_range());
+        assert!(first == second && first.start != first.end, "{read:?}");
+        server.write(delete("/p/7"));
+        assert_ne!(server.call(&read).1, expected);
+        for id in readers {
+            assert_eq!(server.answer(id), Some((0, expected.clone())), "{read:?}");
+        }
+    }
+}
+
+#[test]
+fn a_herd_shares_the_names_that_its_first_reader_has_encoded() {
+    let mut server = Server::crowded(50);
+    let herd = [(); 20].map(|()| server.ask(&names("/p")));
+    (0..500).for_each(|_| server.frontend.tick(NOW));
+    let sharing = herd.iter().filter(|&&id| !server.frontend.output(id).unwrap().slices()[1].is_empty());
+    assert!(sharing.count() >= 16);
+    let replies = herd.map(|id| server.answer(id).unwrap());
+    assert!(replies.iter().all(|reply| *reply == replies[0]));
+}
+
+#[test]
+fn clients_that_do_not_read_do_not_keep_the_cache_full() {
+    let (mut server, mut stalled) = (Server::crowded(50), Vec::new());
+    for change in 0..64 {
+        let (_, expected, _) = server.call(&names("/p"));
+        let id = server.ask(&names("/p"));
+        server.frontend.output_progress(id, NOW);
+        stalled.push((id, expected));
+        server.write(create(&format!("/p/new-{change}")));
+    }
+    let is_cached = |server: &mut Server| [(); 2].map(|()| server.call(&names("/p")).2)[1] == 0;
+    assert!(!is_cached(&mut server));
+    server.frontend.take_requests(NOW, NOW);
+    assert!(!is_cached(&mut server), "the clients may be waiting for the network");
+    server.frontend.take_requests(NOW, NOW + Millis(500));
+    assert!(is_cached(&mut server));
+    for (id, expected) in stalled {
+        assert_eq!(server.answer(id), Some((0, expected)));
+    }
+}
+
+#[test]
 fn a_large_subtree_is_counted_in_steps_and_in_one_state() {
     let count = |path| (OpCode::GetAllChildrenNumber.code(), body(path, &[]));
     let mut server = Server::crowded(100);

@@ -128,8 +128,7 @@ fn with_session_of(secret: [u8; 16]) -> (State, SessionId) {
 /// Returns a connection's output without the length prefix of the first frame.
 pub fn answer(frontend: &mut Frontend, id: ConnId) -> Vec<u8> {
     let output = frontend.output(id).unwrap();
-    let bytes = output.unsent().to_vec();
-    output.advance(bytes.len());
+    let bytes = output.take(usize::MAX);
     bytes.get(frame::LENGTH_BYTES..).unwrap_or_default().to_vec()
 }
 

@@ -426,7 +426,7 @@ impl World {
     /// Bytes the server has for the client and the client has not taken.
     pub fn unsent(&mut self, peer: Peer) -> usize {
         let Socket { frontend, id, .. } = self.sockets[peer.0];
-        self.frontends[frontend].output(id).map_or(0, |output| output.unsent().len())
+        self.frontends[frontend].output(id).map_or(0, |output| output.unsent_len())
     }
 
     /// Returns the frontend's id for the connection.
@@ -734,10 +734,10 @@ fn own_member() -> (ServerId, Member) {
 fn flush(frontend: &mut Frontend, socket: &mut Socket, now: MonoTime, busy: &mut bool) {
     frontend.record_latencies(|| now);
     let Some(output) = frontend.output(socket.id) else { return };
-    let count = output.unsent().len().min(socket.budget);
+    let bytes = output.take(socket.budget);
+    let count = bytes.len();
     socket.budget -= if socket.takes == usize::MAX { 0 } else { count };
-    socket.from_server.extend_from_slice(&output.unsent()[..count]);
-    output.advance(count);
+    socket.from_server.extend(bytes);
     *busy |= count > 0;
     frontend.output_progress(socket.id, now);
     if frontend.is_finished(socket.id) {

@@ -8,7 +8,7 @@
 //! log.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,6 +26,7 @@ use ostler_tree::EndCause;
 use ostler_types::time::{Millis, MonoTime};
 
 use crate::client_io::logins::SlowStep;
+use crate::client_io::socket_buffers::limit_unsent;
 use crate::client_io::tls::Handshakes;
 use crate::combiner::{CoreSender, FollowUp};
 use crate::disk::log_writer::InlineLogWriter;
@@ -75,6 +76,8 @@ const ACCEPTS_PER_ITERATION: usize = 64;
 const CONTENDED_BATCH: usize = 32;
 /// Maximum bytes written to one socket per iteration.
 const FLUSH_BYTES: usize = 256 << 10;
+/// The kernel gets at most this many bytes ahead of a client that receives a shared list. It would keep a copy for each client.
+const KERNEL_UNSENT_BYTES: u32 = 16 << 10;
 /// With more writes than this in one iteration, the core runs on its own thread. The worker keeps reading sockets
 /// meanwhile, so the next batch is as large. A slow disk collects large batches anyway.
 const BULK_WRITES: usize = 64;
@@ -104,22 +107,39 @@ struct Socket {
     lingering: bool,
     /// Set when the write budget was used up. Writing resumes only through the flush queue.
     has_more: bool,
+    /// The limit that [`KERNEL_UNSENT_BYTES`] has replaced.
+    usual_unsent: Option<u32>,
     probe: Option<Box<HostProbe>>,
 }
 
 impl Socket {
     fn has_unsent(&self, output: &Output) -> bool {
-        !output.unsent().is_empty()
-            || self.encryption.as_ref().is_some_and(|encryption| encryption.has_unsent())
+        output.has_unsent() || self.encryption.as_ref().is_some_and(|encryption| encryption.has_unsent())
     }
 
     /// Writes once, at most `most` bytes of `output`. Returns the number of bytes written.
     fn write(&mut self, output: &mut Output, most: usize, ciphertext: &mut [u8]) -> std::io::Result<usize> {
+        let slices @ [own, shared, _] = output.slices();
+        if !shared.is_empty() && self.usual_unsent.is_none() {
+            self.usual_unsent = limit_unsent(&(&self.stream).into(), KERNEL_UNSENT_BYTES);
+        } else if let Some(usual) =
+            self.usual_unsent.take_if(|_| shared.is_empty() && own.len() > KERNEL_UNSENT_BYTES as usize)
+        {
+            limit_unsent(&(&self.stream).into(), usual);
+        }
         if let Some(encryption) = &mut self.encryption {
             return encryption.write(&mut self.stream, output, ciphertext);
         }
-        let unsent = output.unsent();
-        let count = self.stream.write(&unsent[..unsent.len().min(most)])?;
+        let count = if shared.is_empty() {
+            self.stream.write(&own[..own.len().min(most)])?
+        } else {
+            let mut left = most;
+            self.stream.write_vectored(&slices.map(|slice| {
+                let count = slice.len().min(left);
+                left -= count;
+                IoSlice::new(&slice[..count])
+            }))?
+        };
         output.advance(count);
         Ok(count)
     }
@@ -253,7 +273,7 @@ impl Worker {
             }
             let id = ConnId(event.token().0 as u32);
             if event.is_writable() {
-                self.flush(id, now);
+                self.mark_writable(id, now);
             }
             if event.is_readable() || event.is_read_closed() || event.is_error() {
                 self.mark_readable(id, event.is_read_closed() || event.is_error(), now);
@@ -442,6 +462,7 @@ impl Worker {
             close_by: None,
             lingering: false,
             has_more: false,
+            usual_unsent: None,
             probe: None,
         });
         if !self.frontend.identify(id, identities) {
@@ -450,6 +471,19 @@ impl Worker {
         if let Some(secured) = secured {
             self.begin_encrypted(id, *secured, now);
         }
+    }
+
+    /// The readers of a shared list become writable many times, and thousands at once, so they take turns.
+    fn mark_writable(&mut self, id: ConnId, now: MonoTime) {
+        if let Some(Some(socket @ Socket { has_more: false, usual_unsent: Some(_), .. })) =
+            self.sockets.get_mut(id.0 as usize)
+            && let Some(output) = self.frontend.output(id).filter(|output| output.has_shared())
+        {
+            output.unblock();
+            socket.has_more = true;
+            return self.unwritten.push(id);
+        }
+        self.flush(id, now);
     }
 
     fn mark_readable(&mut self, id: ConnId, read_closed: bool, now: MonoTime) {

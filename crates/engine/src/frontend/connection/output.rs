@@ -1,12 +1,17 @@
 //! The bytes that wait to be written to a connection's socket.
 
 use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
 
+use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_wire::keeper::Transport;
 
 /// Output buffers up to this many bytes stay with their connection between replies.
 const KEPT_OUTPUT_BYTES: usize = 512;
+/// TLS and the kernel copy up to this much of the shared bytes for each connection.
+const COPIED_BYTES: usize = 32 << 10;
 /// Maximum total capacity of a frontend's spare output buffers, in bytes.
 const MAX_SPARE_BYTES: usize = 1 << 20;
 
@@ -17,13 +22,31 @@ pub struct Output {
     /// Length of the prefix of `bytes` that is already encoded for the connection's transport, if it has one.
     translated: usize,
     sent: usize,
+    shared: Option<Box<SharedPart>>,
     /// For each reply that is built in parts, the frames queued behind it. They are lost if the connection closes before that
     /// reply is complete.
     held_back: VecDeque<Vec<u8>>,
-    /// Total length of `held_back` without its last element.
+    /// Total length of `held_back` without its last element, and the [copied length](SharedPart::copied_len) of `shared`.
     sealed: usize,
     /// Set while writes to the socket block.
     pub(in crate::frontend) blocked: Option<Blocked>,
+}
+
+/// Unsent bytes that many outputs have in common, and that the list cache accounts for. At least one byte of the output's own follows
+/// them, so an output without bytes of its own is empty.
+#[derive(Debug)]
+struct SharedPart {
+    /// Number of the output's own unsent bytes that precede them.
+    preceding: usize,
+    bytes: Arc<Vec<u8>>,
+    unsent: Range<usize>,
+    is_new: bool,
+}
+
+impl SharedPart {
+    fn copied_len(&self) -> usize {
+        self.unsent.len().min(scaled(COPIED_BYTES))
+    }
 }
 
 /// A series of writes of which the socket has accepted nothing.
@@ -35,15 +58,92 @@ pub(in crate::frontend) struct Blocked {
 }
 
 impl Output {
-    /// The bytes that can be sent now.
+    /// The bytes that can be sent now, in order. The second slice has the bytes that are shared with other outputs.
+    #[inline]
+    pub fn slices(&self) -> [&[u8]; 3] {
+        let own = &self.bytes[self.sent..];
+        let Some(shared) = &self.shared else { return [own, &[], &[]] };
+        let (before, after) = own.split_at(shared.preceding);
+        [before, &shared.bytes[shared.unsent.clone()], after]
+    }
+
+    /// The first of the [slices](Self::slices) that is not empty, if any.
     #[inline]
     pub fn unsent(&self) -> &[u8] {
-        &self.bytes[self.sent..]
+        let [before, shared, _] = self.slices();
+        if before.is_empty() { shared } else { before }
+    }
+
+    /// The total length of the [slices](Self::slices).
+    pub fn unsent_len(&self) -> usize {
+        self.slices().iter().map(|slice| slice.len()).sum()
+    }
+
+    /// Whether any byte can be sent now.
+    #[inline]
+    pub fn has_unsent(&self) -> bool {
+        self.sent < self.bytes.len()
+    }
+
+    /// Removes up to `most` of the bytes that can be sent now, and returns a copy.
+    pub fn take(&mut self, most: usize) -> Vec<u8> {
+        let mut taken = Vec::new();
+        for slice in self.slices() {
+            taken.extend_from_slice(&slice[..slice.len().min(most - taken.len())]);
+        }
+        self.advance(taken.len());
+        taken
+    }
+
+    /// Records that the socket accepts bytes again, although the next write is postponed.
+    pub fn unblock(&mut self) {
+        self.blocked = None;
+    }
+
+    /// Whether any of the unsent bytes are shared with other outputs.
+    pub fn has_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// Replaces the shared bytes by a copy.
+    pub(in crate::frontend) fn unshare(&mut self) {
+        (self.bytes, self.sent) = (self.slices().concat(), 0);
+        self.sealed -= self.shared.take().map_or(0, |shared| shared.copied_len());
+    }
+
+    /// Inserts bytes at an offset of the [front](Self::front), without a copy.
+    pub(in crate::frontend) fn insert_shared(&mut self, at: usize, bytes: Arc<Vec<u8>>) {
+        assert!(!self.has_shared() && bytes.len() > 1, "an output has one shared part, which is not empty");
+        let last = bytes.len() - 1;
+        self.bytes.insert(at, bytes[last]);
+        let shared = SharedPart { preceding: at - self.sent, bytes, unsent: 0..last, is_new: true };
+        self.sealed += shared.copied_len();
+        self.shared = Some(Box::new(shared));
+    }
+
+    /// Returns the number of shared bytes that were inserted since the last call, and that [`len`](Self::len) omits.
+    #[inline]
+    pub(in crate::frontend) fn take_new_shared_len(&mut self) -> usize {
+        let Some(shared) = &mut self.shared else { return 0 };
+        if std::mem::take(&mut shared.is_new) { shared.unsent.len() - shared.copied_len() } else { 0 }
+    }
+
+    /// Returns how many of the next `count` bytes are shared, and marks those as sent.
+    #[cold]
+    fn advance_shared(&mut self, count: usize) -> usize {
+        let Some(shared) = &mut self.shared else { return 0 };
+        let sent = count.saturating_sub(shared.preceding).min(shared.unsent.len());
+        shared.preceding = shared.preceding.saturating_sub(count);
+        self.sealed -= shared.copied_len();
+        shared.unsent.start += sent;
+        self.sealed += shared.copied_len();
+        self.shared.take_if(|shared| shared.unsent.is_empty());
+        sent
     }
 
     /// Marks the first `count` unsent bytes as sent.
     pub fn advance(&mut self, count: usize) {
-        self.sent += count;
+        self.sent += if self.shared.is_some() { count - self.advance_shared(count) } else { count };
         if count > 0 {
             self.blocked = None;
         }
@@ -58,7 +158,7 @@ impl Output {
         }
     }
 
-    /// The number of unsent bytes, including those that are held back.
+    /// The number of unsent bytes, including those that are held back. Shared ones count only up to [`COPIED_BYTES`].
     #[inline]
     pub(in crate::frontend) fn len(&self) -> usize {
         self.bytes.len() - self.sent + self.sealed + self.held_back.back().map_or(0, Vec::len)
@@ -72,8 +172,9 @@ impl Output {
     pub(in crate::frontend) fn block(&mut self, now: MonoTime) {
         self.blocked = Some(Blocked { since: self.blocked_since().unwrap_or(now), last: now });
         // A buffer that has just doubled is not replaced until a third of its content is sent.
-        if self.bytes.capacity() > KEPT_OUTPUT_BYTES.max(3 * self.unsent().len()) {
-            self.bytes = self.unsent().to_vec();
+        let own = &self.bytes[self.sent..];
+        if self.bytes.capacity() > KEPT_OUTPUT_BYTES.max(3 * own.len()) {
+            self.bytes = own.to_vec();
             self.translated = self.translated.saturating_sub(std::mem::take(&mut self.sent));
         }
     }
@@ -246,6 +347,37 @@ mod tests {
             let is_right = output.unsent() == translated.repeat(2);
             assert!(is_right, "round {round}");
             output.advance(translated.len());
+        }
+    }
+
+    #[test]
+    fn shared_bytes_count_as_far_as_they_may_be_copied() {
+        let mut output = Output::default();
+        output.insert_shared(0, Arc::new(vec![0; 10 * COPIED_BYTES]));
+        assert_eq!(output.len(), scaled(COPIED_BYTES) + 1);
+        assert_eq!(output.len() + output.take_new_shared_len(), 10 * COPIED_BYTES);
+        output.advance(COPIED_BYTES);
+        output.unshare();
+        assert_eq!(output.len(), 9 * COPIED_BYTES);
+    }
+
+    #[test]
+    fn shared_bytes_keep_their_position_however_the_client_takes_them() {
+        let names = Arc::new(b"shared".to_vec());
+        for (step, tail) in (1..16).flat_map(|step| [(step, ""), (step, " tail")]) {
+            let mut output = Output::default();
+            output.append_front([&[0; 1_000], &b"head "[..], tail.as_bytes()].concat());
+            output.advance(1_000);
+            output.insert_shared(1_005, names.clone());
+            let mut received = Vec::new();
+            while output.len() > 0 {
+                let next = output.unsent()[0];
+                let taken = output.take(step);
+                assert_eq!(taken[0], next);
+                received.extend(taken);
+                output.block(MonoTime::ZERO);
+            }
+            assert_eq!((received, Arc::strong_count(&names)), (format!("head shared{tail}").into(), 1));
         }
     }
 }

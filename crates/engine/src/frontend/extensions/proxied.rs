@@ -322,7 +322,7 @@ impl Frontend {
             if let Some(connection) = self.connections.by_token_mut(token)
                 && connection.is_proxied()
                 && connection.end.is_none()
-                && connection.output.unsent().is_empty()
+                && !connection.output.has_unsent()
             {
                 empty.encode(connection.output.front());
                 self.flush(token.id);

@@ -14,6 +14,7 @@ use super::ephemerals::EphemeralList;
 use super::list_cache::{ListCache, Lookup, Position};
 use super::outline::Query;
 use super::source::{Source, Target};
+use crate::frontend::connection::Output;
 use crate::frontend::extensions::keeper::znodes;
 use crate::frontend::request::ClientRequest;
 
@@ -217,6 +218,46 @@ impl ReadCursor {
         result
     }
 
+    /// Whether the reply has not begun, or has stopped at cached names.
+    pub(super) fn may_be_cached(&self) -> bool {
+        matches!(self.step, Step::Start | Step::CachedNames { .. })
+    }
+
+    /// Appends the whole reply to a single list whose names are cached, and returns its length. With `may_share` it goes to the
+    /// front of the output. Names that are not shared are copied if they fit in `bytes`.
+    #[cold]
+    pub(super) fn reply_from_cache(
+        source: &Source<'_, '_>,
+        xid: Xid,
+        (output, may_share): (&mut Output, bool),
+        lists: &mut ListCache,
+        bytes: usize,
+    ) -> Option<usize> {
+        let (mut cursor, mut frame) = (ReadCursor::default(), vec![0; REPLY_HEAD_BYTES]);
+        // Any other read stops at once in so small a part.
+        cursor
+            .advance(source, &mut Part { is_only: true, ..Part::new(&mut frame, lists, source.form, 1, 1) })
+            .ok()?;
+        let Step::CachedNames { position, .. } = &mut cursor.step else { return None };
+        let shared = lists.share(position).filter(|_| may_share);
+        let shared_len = shared.as_ref().map_or(0, |names| names.len());
+        if lists.names(position).len() - shared_len > bytes {
+            return None;
+        }
+        position.offset = shared_len;
+        let out = if may_share { output.front() } else { output.bytes() };
+        let start = out.len();
+        out.extend_from_slice(&frame);
+        let result = cursor.advance(source, &mut Part::new(out, lists, source.form, usize::MAX, 0));
+        assert_eq!(result, Ok(true), "a cached list has only names");
+        let length = out.len() - start + shared_len;
+        out[start..][..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, source.view.zxid(), length));
+        if let Some(names) = shared {
+            output.insert_shared(start + frame.len(), names);
+        }
+        Some(length)
+    }
+
     /// Fills a part. Returns whether the reply is complete.
     ///
     /// # Errors
@@ -344,6 +385,13 @@ impl ReadCursor {
                     }
                     self.step =
                         end_vector(read, Vector::Names, *top, view.child_count(*top) as usize, source, part);
+                }
+                Step::CachedNames { position, .. }
+                    if part.is_only
+                        && source.form == ReplyForm::Single
+                        && part.lists.share(position).is_some() =>
+                {
+                    return Ok(false);
                 }
                 Step::CachedNames { top, position } => {
                     if !part.cached_names(position) {

@@ -19,7 +19,7 @@ use ostler_tree::{Pin, State};
 use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode};
-use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, reply_head};
+use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, ReplyForm, reply_head};
 use ostler_wire::{ReplyWriter, first_path};
 
 use super::{Outline, Part, ReadCursor, Source, is_settled};
@@ -192,7 +192,7 @@ impl Frontend {
         let token = active.request.connection;
         !self.connections.is_open(token)
             || active.stage.has_buffer()
-            || self.connections[token.id].output.unsent().is_empty()
+            || !self.connections[token.id].output.has_unsent()
     }
 
     /// Returns the index of the reply that gets the next step.
@@ -218,7 +218,7 @@ impl Frontend {
             let id = active.request.connection.id;
             next = self.advance_reply(active, &state, now);
             // Short replies of one connection share a step, up to the size of a part.
-            if self.connections[id].output.unsent().len() >= self.part_bytes() {
+            if self.connections[id].output.unsent_len() >= self.part_bytes() {
                 self.long_replies.active.extend(next.take());
             }
         }
@@ -334,6 +334,7 @@ impl Frontend {
         let has_capacity = self.flow.unsent() <= settings.unsent_limit / 2;
         let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
         let view = state.view_at(pin).ok_or(Failure::Limit(RESOURCES_EXHAUSTED))?;
+        let may_share = self.connections[connection.id].can_share_output();
         let output = &mut self.connections[connection.id].output;
         if matches!(stage, Stage::Waiting) {
             *stage = Stage::buffering();
@@ -341,6 +342,18 @@ impl Frontend {
         let cx = RequestContext { view, ..RequestContext::new(connection.id, request, state, now) };
         let source = Source::new(&cx, settings, auth, request, outline.form);
         let (form, visits) = (outline.form, settings.children_at_once);
+        // Most of a herd has queued behind the reader that recorded the names.
+        if matches!(stage, Stage::Buffering(_))
+            && may_share
+            && form == ReplyForm::Single
+            && cursor.may_be_cached()
+            && let Some(bytes) =
+                ReadCursor::reply_from_cache(&source, cx.xid, (output, true), &mut self.lists, 0)
+        {
+            // The length is known here.
+            output.take_new_shared_len();
+            return Ok(Progress::Done { bytes });
+        }
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {
             buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(cx.xid, view.zxid(), bytes));
             output.append_front(buffer);

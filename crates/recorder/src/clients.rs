@@ -1,15 +1,13 @@
 //! The kinds of clients, and the list of those that are connected to this server.
 
-use std::cmp::Reverse;
-
 use ostler_tree::State;
 use ostler_types::{Generation, SessionId};
 use ostler_wire::proxy::MoveReason;
 use serde::{Deserialize, Serialize};
 
-use super::connection::{Connection, Marks};
+use super::connection::{Connection, ConnectionHistory, Marks};
 use super::report::VERSION;
-use super::{Recorder, Records, clamp};
+use super::{Recorder, clamp, scan_live};
 
 /// Maximum number of sessions listed for each kind. Two lists of entries of up to 80 bytes fit into a reply of 1 MiB.
 const MAX_LISTED: usize = 6_000;
@@ -95,44 +93,74 @@ impl Recorder {
 
     /// Returns the kind of a session's client, if it is connected to this server.
     pub fn connected_client(&self, session: SessionId, state: &State) -> Option<ClientKind> {
-        Some(self.records.lock().open_connection(session, state)?.marks.client())
+        let connection = *self.records.lock().histories.get(&session)?.open_connection()?;
+        is_current(session, connection.generation, state).then(|| connection.marks.client())
     }
 
-    /// Lists the sessions that are connected to this server. `is_healthy` is passed on to the reader.
-    pub fn connected_clients(&self, state: &State, is_healthy: bool) -> ConnectedClients {
-        let (mut direct, mut keeper, mut proxied) = (Vec::new(), Vec::new(), 0);
-        let records = self.records.lock();
-        for &session in records.histories.keys() {
-            let Some(connection) = records.open_connection(session, state) else { continue };
-            let entry = Reverse((connection.opened_ms, session, connection.generation));
-            match connection.marks.client() {
-                ClientKind::Direct => direct.push(entry),
-                ClientKind::Keeper => keeper.push(entry),
-                ClientKind::Proxied(_) => proxied += 1,
-            }
-        }
-        drop(records);
-        let [direct, keeper] = [direct, keeper].map(|mut all| {
-            all.sort_unstable();
-            let listed = all.iter().take(MAX_LISTED).map(|&Reverse((_, session, attach))| Connected {
-                session: session.to_string(),
-                attach,
-                ephemerals: clamp(state.ephemeral_count_of(session) as u64),
-            });
-            Group { count: all.len(), sessions: listed.collect() }
-        });
-        let membership = state.membership();
-        let members = membership.members.keys().map(|&slot| membership.id_of(slot).get()).collect();
-        let server = self.settings.server.get();
-        ConnectedClients { version: VERSION, server, members, is_healthy, direct, keeper, proxied }
+    /// Collects the connections of this server's clients. The state need not be locked meanwhile.
+    pub fn open_connections(&self) -> OpenConnections {
+        let mut by_kind = [const { Vec::new() }; 3];
+        scan_live(
+            &mut self.records.lock(),
+            || (),
+            |_, session, history| {
+                let Some(connection) = history.open_connection() else { return };
+                let [direct, keeper, proxied] = &mut by_kind;
+                let group = match connection.marks.client() {
+                    ClientKind::Direct => direct,
+                    ClientKind::Keeper => keeper,
+                    ClientKind::Proxied(_) => proxied,
+                };
+                group.push((connection.opened_ms, session, connection.generation));
+            },
+        );
+        by_kind.iter_mut().for_each(|group| group.sort_unstable());
+        OpenConnections { server: self.settings.server.get(), by_kind }
     }
 }
 
-impl Records {
-    /// Returns the session's current connection, if it is open and from a client port. Callers on the local socket have
-    /// port 0, and cannot move to another server.
-    fn open_connection(&self, session: SessionId, state: &State) -> Option<&Connection> {
-        let newest = self.histories.get(&session)?.0.last().filter(|it| it.end == 0 && it.port != 0)?;
-        (newest.generation == state.session(session)?.generation.0 as u32).then_some(newest)
+/// The time, session and generation of each open connection, oldest first.
+#[derive(Debug)]
+pub struct OpenConnections {
+    server: i64,
+    by_kind: [Vec<(i64, SessionId, u32)>; 3],
+}
+
+impl OpenConnections {
+    /// Lists the newest sessions. The count of the others may include some that have just moved. `is_healthy` is passed on to the reader.
+    pub fn report(self, state: &State, is_healthy: bool) -> ConnectedClients {
+        let [direct, keeper, proxied] = self.by_kind.map(|all| {
+            let mut rest = all.into_iter().rev();
+            let current = rest.by_ref().filter(|&(_, session, attach)| is_current(session, attach, state));
+            let sessions = Vec::from_iter(current.take(MAX_LISTED).map(|(_, session, attach)| Connected {
+                session: session.to_string(),
+                attach,
+                ephemerals: clamp(state.ephemeral_count_of(session) as u64),
+            }));
+            Group { count: sessions.len() + rest.len(), sessions }
+        });
+        let membership = state.membership();
+        let members = membership.members.keys().map(|&slot| membership.id_of(slot).get()).collect();
+        ConnectedClients {
+            version: VERSION,
+            server: self.server,
+            members,
+            is_healthy,
+            direct,
+            keeper,
+            proxied: proxied.count,
+        }
     }
+}
+
+impl ConnectionHistory {
+    /// Returns the newest connection, if it is open and from a client port. Callers on the local socket have
+    /// port 0, and cannot move to another server.
+    fn open_connection(&self) -> Option<&Connection> {
+        self.0.last().filter(|it| it.end == 0 && it.port != 0)
+    }
+}
+
+fn is_current(session: SessionId, generation: u32, state: &State) -> bool {
+    state.session(session).is_some_and(|row| row.generation.0 as u32 == generation)
 }

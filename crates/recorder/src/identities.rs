@@ -1,5 +1,7 @@
 //! Interned client identities, without credentials. Most clients share a few identities.
 
+use std::cell::Cell;
+
 use ostler_types::AuthId;
 
 /// Maximum number of distinct identities. Further ones are recorded as [`IdentityId::MANY`].
@@ -19,7 +21,14 @@ impl IdentityId {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct IdentityTable(Vec<Box<str>>);
+pub(super) struct IdentityTable(Vec<Identity>);
+
+#[derive(Debug, Default)]
+struct Identity {
+    /// Empty if the index is free.
+    text: Box<str>,
+    is_marked: Cell<bool>,
+}
 
 impl IdentityTable {
     /// Interns a client's identities and returns their index.
@@ -41,27 +50,37 @@ impl IdentityTable {
             return IdentityId(0);
         }
         let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
-        match self.0.iter().position(|known| **known == *text) {
-            Some(index) => IdentityId(index as u16 + 1),
-            None if self.0.len() < KEPT => {
-                self.0.push(text.into());
-                IdentityId(self.0.len() as u16)
-            }
-            None => IdentityId::MANY,
+        let find = |text: &str| self.0.iter().position(|known| *known.text == *text);
+        let index = find(text).or_else(|| find("")).unwrap_or(self.0.len());
+        if index == KEPT {
+            return IdentityId::MANY;
         }
+        self.0.resize_with(self.0.len().max(index + 1), Identity::default);
+        if self.0[index].text.is_empty() {
+            self.0[index].text = text.into();
+        }
+        self.0[index].is_marked.set(true);
+        IdentityId(index as u16 + 1)
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.0.len() == KEPT
+    pub(super) fn clear_marks(&mut self) {
+        self.0.iter().for_each(|known| known.is_marked.set(false));
     }
 
-    pub(super) fn all(&self) -> &[Box<str>] {
-        &self.0
+    pub(super) fn mark(&self, name: IdentityId) {
+        self.0.get(usize::from(name.0).wrapping_sub(1)).inspect(|known| known.is_marked.set(true));
+    }
+
+    /// Drops the identities that were neither marked nor interned since the marks were cleared. Otherwise a client that authenticates
+    /// with a thousand names would fill the table permanently. Returns the text at each index.
+    pub(super) fn sweep(&mut self) -> Vec<Box<str>> {
+        self.0.iter_mut().filter(|known| !known.is_marked.get()).for_each(|known| known.text = "".into());
+        self.0.iter().map(|known| known.text.clone()).collect()
     }
 
     pub(super) fn text(&self, name: IdentityId) -> Option<&str> {
         let index = usize::from(name.0).checked_sub(1)?;
-        Some(self.0.get(index).map_or(MANY, |text| text))
+        Some(self.0.get(index).map_or(MANY, |known| &known.text))
     }
 }
 

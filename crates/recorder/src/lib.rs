@@ -27,7 +27,7 @@ mod record_json;
 mod report;
 mod saved;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -38,11 +38,11 @@ use hashbrown::HashMap;
 use ostler_tree::{EndCause, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, Generation, ServerId, SessionId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use authors::{Authors, author_json};
 pub use changes::{CHANGE_PAGE_BYTES, ChangeQueryError, DeletionSearch, SearchDepth, Viewer};
-pub use clients::{ClientKind, ConnectedClients};
+pub use clients::{ClientKind, ConnectedClients, OpenConnections};
 use connection::{Connection, ConnectionHistory, Marks};
 pub use connection::{ENDS, SERVER_ENDED, end_index};
 pub use connection_end::ConnectionEnd;
@@ -66,6 +66,8 @@ pub const STALL_MS: Millis = Millis(500);
 const OBSERVE_INTERVAL_MS: Millis = Millis(20);
 /// Maximum recorded length of a path, in bytes.
 const MAX_PATH_BYTES: usize = 256;
+/// Sessions that a scan visits before it releases the lock, which heartbeats need. They take a fraction of a millisecond.
+const SESSIONS_PER_STEP: usize = 512;
 /// Number of stalls kept.
 const STALLS: usize = 64;
 /// A change of the wall clock's offset from the monotonic clock above this value is a clock jump.
@@ -111,8 +113,8 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct Records {
-    /// Live sessions that this server has served.
-    histories: HashMap<SessionId, ConnectionHistory, FixedState>,
+    /// Live sessions that this server has served. Their order lets a scan release the lock, and continue.
+    histories: BTreeMap<SessionId, ConnectionHistory>,
     ended: HashMap<SessionId, Box<Ended>, FixedState>,
     past: EndedQueues,
     /// Notes about sessions in `histories` or `ended`.
@@ -427,8 +429,9 @@ impl Recorder {
 
     /// Removes and returns the ended sessions, oldest first.
     pub fn take_ended(&self) -> Vec<(SessionId, Ended)> {
+        let sessions = self.ended_oldest_first();
         let records = &mut *self.records.lock();
-        let sessions = std::mem::take(&mut records.past).oldest_first(&records.ended);
+        records.past = EndedQueues::default();
         sessions.into_iter().filter_map(|session| Some((session, *records.ended.remove(&session)?))).collect()
     }
 
@@ -447,9 +450,7 @@ impl Recorder {
     pub fn caught_up(&self, state: &State) {
         let records = &mut *self.records.lock();
         let gone = records.histories.keys().filter(|&&session| state.session(session).is_none());
-        let mut gone: Vec<SessionId> = gone.copied().collect();
-        gone.sort_unstable();
-        for session in gone {
+        for session in Vec::from_iter(gone.copied()) {
             records.add_ended(session, Ended::unknown(state.time_ms()));
         }
         records.evict(&self.settings, None);
@@ -490,20 +491,6 @@ impl Records {
         }
     }
 
-    /// Drops identities that no recorded connection uses. Otherwise a client that authenticates with a thousand names
-    /// would fill the table permanently.
-    fn drop_unused_names(&mut self) {
-        let mut names = IdentityTable::default();
-        let mut moved = vec![None; self.names.all().len()];
-        let ended = self.ended.values_mut().map(|ended| &mut ended.history);
-        for connection in self.histories.values_mut().chain(ended).flat_map(|history| &mut history.0) {
-            let Some(index) = usize::from(connection.identity.0).checked_sub(1) else { continue };
-            let Some(text) = self.names.all().get(index) else { continue };
-            connection.identity = *moved[index].get_or_insert_with(|| names.keep(text));
-        }
-        self.names = names;
-    }
-
     fn newest(&self, session: SessionId) -> Option<&Connection> {
         self.histories.get(&session).or_else(|| Some(&self.ended.get(&session)?.history))?.0.last()
     }
@@ -525,11 +512,20 @@ impl Records {
     }
 }
 
-impl EndedQueues {
-    fn oldest_first(&self, ended: &HashMap<SessionId, Box<Ended>, FixedState>) -> Vec<SessionId> {
-        let mut all: Vec<SessionId> = self.closed.iter().chain(&self.others).copied().collect();
-        all.sort_by_key(|session| ended[session].at_ms);
-        all
+/// Visits the live sessions in steps, between which the lock is released.
+fn scan_live(
+    records: &mut MutexGuard<'_, Records>,
+    mut between_steps: impl FnMut(),
+    mut visit: impl FnMut(&Records, SessionId, &ConnectionHistory),
+) {
+    let mut next = Some(SessionId(i64::MIN));
+    while let Some(first) = next {
+        MutexGuard::unlocked_fair(records, &mut between_steps);
+        let mut rest = records.histories.range(first..);
+        rest.by_ref()
+            .take(SESSIONS_PER_STEP)
+            .for_each(|(&session, history)| visit(records, session, history));
+        next = rest.next().map(|(&session, _)| session);
     }
 }
 

@@ -10,6 +10,7 @@ use ostler_diagnosis::{
 use ostler_tree::{EndCause, Session, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Slot};
+use parking_lot::MutexGuard;
 use serde::Serialize;
 
 use super::connection::{Connection, end_name};
@@ -18,7 +19,7 @@ use super::evidence::ProxyVerdict;
 use super::identities::IdentityTable;
 use super::notes::{LargePacket, Notes, Series};
 use super::record_json::record_json;
-use super::{Recorder, Records, Stall, clamp};
+use super::{Recorder, Records, SESSIONS_PER_STEP, Stall, clamp};
 
 /// Version of the documents.
 pub(super) const VERSION: u32 = 1;
@@ -213,12 +214,7 @@ impl Recorder {
     /// Returns the ended sessions, newest first, that deleted the ephemeral at `path` or one below it (`true`), or that may have
     /// deleted it among more ephemerals than were recorded by name (`false`).
     pub fn ended_with_path(&self, path: &str) -> Vec<(SessionId, bool)> {
-        let records = self.records.lock();
-        let mut found: Vec<_> = records
-            .ended
-            .iter()
-            .filter_map(|(&id, ended)| Some((ended.at_ms, id, ended.deleted(path)?)))
-            .collect();
+        let mut found = self.select_ended(|id, ended| Some((ended.at_ms, id, ended.deleted(path)?)));
         found.sort_unstable();
         found.into_iter().rev().map(|(_, id, is_certain)| (id, is_certain)).collect()
     }
@@ -232,24 +228,45 @@ impl Recorder {
 
     /// Returns as many session ids as fit in a response: live sessions in id order, then ended ones, newest first.
     pub fn names(&self, state: &State) -> Vec<String> {
-        let records = self.records.lock();
+        let ended = self.ended_oldest_first().into_iter().rev();
         let live = state.sessions().map(|(session, _)| session);
-        let ended = records.past.oldest_first(&records.ended).into_iter().rev();
         // Reserve space for the most recently ended sessions, which are queried most often.
         live.take(MAX_NAMES - MAX_ENDED).chain(ended).take(MAX_NAMES).map(|id| id.to_string()).collect()
     }
 
+    pub(super) fn ended_oldest_first(&self) -> Vec<SessionId> {
+        let mut dated = self.select_ended(|id, ended| Some((ended.at_ms, id)));
+        dated.sort_by_key(|&(at_ms, _)| at_ms);
+        dated.into_iter().map(|(_, id)| id).collect()
+    }
+
+    fn select_ended<T>(&self, select: impl Fn(SessionId, &Ended) -> Option<T>) -> Vec<T> {
+        self.in_steps(self.ended_ids().concat(), |records, id| select(id, records.ended.get(&id)?))
+    }
+
+    /// Maps sessions in steps, between which the lock is released.
+    fn in_steps<S, T>(
+        &self,
+        sessions: impl IntoIterator<Item = S>,
+        select: impl Fn(&Records, S) -> Option<T>,
+    ) -> Vec<T> {
+        let (mut records, mut selected) = (self.records.lock(), Vec::new());
+        for (number, session) in sessions.into_iter().enumerate() {
+            if number.is_multiple_of(SESSIONS_PER_STEP) {
+                MutexGuard::bump(&mut records);
+            }
+            selected.extend(select(&records, session));
+        }
+        selected
+    }
+
     /// Returns one page of session summaries as JSON.
     pub fn list(&self, part: Part, state: &State, now: MonoTime) -> Vec<u8> {
-        let records = self.records.lock();
-        let mut past = records.past.oldest_first(&records.ended);
-        let past_len = past.len();
+        let mut past = if matches!(part, Part::Live(_)) { Vec::new() } else { self.ended_oldest_first() };
+        let past_len = past.len().max(self.ended_count());
         let live_from = match part {
             Part::First => Some(SessionId(i64::MIN)),
-            Part::Live(first) => {
-                past.clear();
-                Some(first)
-            }
+            Part::Live(first) => Some(first),
             Part::Ended(newest) => {
                 // If this session was evicted, so were all earlier ones.
                 past.truncate(past.iter().position(|&id| id == newest).map_or(0, |at| at + 1));
@@ -260,11 +277,13 @@ impl Recorder {
         loop {
             let mut live = live_from.into_iter().flat_map(|first| state.sessions_from(first));
             let listed = live.by_ref().take((MAX_LIVE / share).max(1));
-            let mut sessions: Vec<_> =
-                listed.map(|(id, row)| records.listed_live(id, row, state, self.wall_ms(now))).collect();
+            let mut sessions = self.in_steps(listed, |records, (id, row)| {
+                Some(records.listed_live(id, row, state, self.wall_ms(now)))
+            });
             let (more, newest) = past.split_at(past.len().saturating_sub((MAX_ENDED / share).max(1)));
-            sessions
-                .extend(newest.iter().rev().map(|&id| records.listed_ended(id, &records.ended[&id], state)));
+            sessions.extend(self.in_steps(newest.iter().rev(), |records, id| {
+                Some(records.listed_ended(*id, records.ended.get(id)?, state))
+            }));
             let next_live = live.next().map(|(id, _)| format!("live/{id}"));
             let next_ended = more.last().map(|id| format!("ended/{id}"));
             let report = ListReport {

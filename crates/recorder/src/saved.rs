@@ -10,14 +10,12 @@ use super::connection::{Connection, ConnectionHistory, Marks, SERVER_ENDED};
 use super::ended::Ended;
 use super::identities::{IdentityId, IdentityTable};
 use super::notes::{Incidents, LargePacket, Notes, Series};
-use super::{Recorder, Records};
+use super::{Recorder, Records, SESSIONS_PER_STEP, scan_live};
 use crate::ClientKind;
 use crate::evidence::{Evidence, Finding};
 
 /// Version 1 has no findings, parents, evidence or notes. Version 2 has no kinds of clients.
 const VERSION: u8 = 3;
-/// A step takes a fraction of a millisecond.
-const SESSIONS_PER_STEP: usize = 512;
 
 /// Saved records cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,39 +40,35 @@ impl Recorder {
         self.save_in_steps(now, || ())
     }
 
-    /// Heartbeats need the lock, so it is released between the steps. Each session is saved as it is in its own step.
+    /// Each session is saved as it is in its own step.
     pub(super) fn save_in_steps(&self, now: MonoTime, mut between_steps: impl FnMut()) -> Vec<u8> {
         let mut records = self.records.lock();
         records.has_unsaved_findings = false;
-        // This scans every connection, which is acceptable because the table is rarely full.
-        if records.names.is_full() {
-            records.drop_unused_names();
-        }
-        let live = Vec::from_iter(records.histories.keys().copied());
-        let mut past = Vec::from_iter(records.past.closed.iter().chain(&records.past.others).copied());
-        let mut histories = Section::after(Vec::with_capacity(100 * (live.len() + past.len())));
+        records.names.clear_marks();
+        let mut live = Vec::with_capacity(records.histories.len());
+        let mut histories =
+            Section::after(Vec::with_capacity(100 * (records.histories.len() + records.ended.len())));
         let mut notes = Section::after(Vec::new());
-        for step in live.chunks(SESSIONS_PER_STEP) {
-            MutexGuard::unlocked_fair(&mut records, &mut between_steps);
-            for &session in step {
-                let Some(history) = records.histories.get(&session) else {
-                    past.push(session);
-                    continue;
-                };
-                put_history(histories.begin(session), history);
-                records.notes.get(&session).inspect(|it| put_notes(notes.begin(session), it));
-            }
-        }
+        let mut add_details = |records: &Records, session, history: &ConnectionHistory| {
+            history.0.iter().for_each(|connection| records.names.mark(connection.identity));
+            records.notes.get(&session).inspect(|it| put_notes(notes.begin(session), it));
+        };
+        scan_live(&mut records, &mut between_steps, |records, session, history| {
+            live.push(session);
+            put_history(histories.begin(session), history);
+            add_details(records, session, history);
+        });
+        let past = Vec::from_iter(records.past.closed.iter().chain(&records.past.others).copied());
         let mut ends = Section::after(histories.finish());
         for step in past.chunks(SESSIONS_PER_STEP) {
             MutexGuard::unlocked_fair(&mut records, &mut between_steps);
-            for (&session, ended) in step.iter().filter_map(|session| records.ended.get_key_value(session)) {
+            let unsaved = step.iter().filter(|session| live.binary_search(session).is_err());
+            for (&session, ended) in unsaved.filter_map(|session| records.ended.get_key_value(session)) {
                 put_ended(ends.begin(session), ended);
-                records.notes.get(&session).inspect(|it| put_notes(notes.begin(session), it));
+                add_details(&records, session, &ended.history);
             }
         }
-        // The table has only grown since the first step.
-        let names = records.names.all().to_vec();
+        let names = records.names.sweep();
         drop(records);
         let mut head = vec![VERSION];
         head.extend_from_slice(&self.wall_ms(now).to_be_bytes());

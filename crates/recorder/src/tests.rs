@@ -364,7 +364,7 @@ fn a_name_cannot_pass_for_something_else() {
 }
 
 #[test]
-fn unused_identities_are_dropped_when_the_table_is_full() {
+fn unused_identities_are_dropped_by_a_save() {
     let recorder = recorder(10);
     let name_of = |session, name: String| {
         recorder.identified(SessionId(session), Generation(1), &[AuthId::new("digest", name)]);
@@ -398,6 +398,28 @@ fn sessions_that_end_during_a_save_are_saved_once() {
     new.load(&saved).unwrap();
     let records = new.records.lock();
     assert_eq!((records.histories.len(), records.ended.len()), (512, 1_488));
+}
+
+#[test]
+fn identities_that_are_used_during_a_save_are_kept() {
+    let (recorder, mut steps) = (recorder(10_000), 0);
+    let identify =
+        |session, name| recorder.identified(SessionId(session), Generation(1), &[AuthId::new("sasl", name)]);
+    (1..=2_000).for_each(|session| connect(&recorder, session, 1, MonoTime(1_000)));
+    identify(2_000, "unused so far");
+    identify(2_000, "ending");
+    recorder.save_in_steps(MonoTime(3_000), || {
+        steps += 1;
+        if steps == 2 {
+            identify(1, "unused so far");
+            end(&recorder, 2_000, T0 + 500);
+        }
+    });
+    identify(2, "later");
+    end(&recorder, 1, T0 + 600);
+    let shown = [1, 2_000]
+        .map(|session| described(&recorder, session).unwrap()["connections"][0]["identities"].clone());
+    assert_eq!(shown, ["sasl:unused?so?far", "sasl:ending"]);
 }
 
 #[test]

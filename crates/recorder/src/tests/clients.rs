@@ -65,7 +65,7 @@ fn the_list_of_connected_clients_fits_a_reply_and_starts_with_the_newest() {
         Millis::ZERO,
         MonoTime(20_000),
     );
-    let bytes = recorder.connected_clients(&state, true).to_json();
+    let bytes = recorder.open_connections().report(&state, true).to_json();
     assert!(bytes.len() < 1_000_000, "{} bytes", bytes.len());
     let report: Value = serde_json::from_slice(&bytes).unwrap();
     assert_eq!([&report["direct"]["count"], &report["keeper"]["count"]], [6_999, 7_000]);

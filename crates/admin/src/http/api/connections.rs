@@ -40,7 +40,7 @@ pub(super) fn own(context: &Context) -> Result<ConnectedClients> {
     let metrics = &context.server.metrics;
     let is_serving = metrics.mode().is_some_and(|mode| mode.to_string() != "read-only");
     let is_healthy = is_serving && metrics.trouble().is_none() && !metrics.is_drained();
-    Ok(context.server.recorder.connected_clients(&*context.server.state.read()?, is_healthy))
+    Ok(context.server.recorder.open_connections().report(&*context.server.state.read()?, is_healthy))
 }
 
 pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {

@@ -304,7 +304,7 @@ impl Frontend {
                 let (lease, admission) = (&self.settings.lease, &self.settings.admission);
                 let is_healthy =
                     lease.holds_for_all(now) && admission.writes_allowed() && admission.growth_allowed();
-                recorder.connected_clients(state, is_healthy).to_json()
+                recorder.open_connections().report(state, is_healthy).to_json()
             }
             VirtualZnode::Sessions
             | VirtualZnode::SessionsFrom(_)

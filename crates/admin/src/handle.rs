@@ -19,6 +19,7 @@ use ostler_runtime::limits::memory::{NoMemory, Permit, Purpose};
 use ostler_runtime::messages::{AcceptedConnection, CoreEvent, DownloadEvent, WorkerHandle, WorkerMessage};
 use ostler_runtime::stats::Mode;
 use ostler_storage::{SnapshotInfo, SnapshotStore};
+use ostler_tree::{Session, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, SessionId};
 use ostler_wire::OpCode;
@@ -36,6 +37,8 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// ZooKeeper's initial trace mask.
 pub const TRACE_MASK: i64 = 306;
 
+/// Sessions that are read under one hold of the state or the core: a fraction of a millisecond.
+const SESSIONS_PER_STEP: usize = 1_024;
 /// The lines of a session and of its connection in `dump`.
 const DUMPED_SESSION_BYTES: u64 = 128;
 
@@ -223,10 +226,9 @@ impl ServerHandle {
         let permit = self.permit();
         let (now, wall_ms) = (clock::now(), clock::wall_ms() as u64);
         let sessions = match self.metrics.mode() {
-            Some(Mode::Leader | Mode::Standalone) => Sessions::Deadlines(self.deadlines(wall_ms)),
+            Some(Mode::Leader | Mode::Standalone) => Sessions::Deadlines(self.deadlines()?),
             Some(Mode::Follower | Mode::Observer | Mode::ReadOnly) | None => {
-                let state = self.state.read()?;
-                Sessions::Timeouts(state.sessions().map(|(session, row)| (session, row.timeout_ms)).collect())
+                Sessions::Timeouts(self.collect_sessions(|_, session, row| Some((session, row.timeout_ms)))?)
             }
         };
         let connections = self
@@ -238,7 +240,7 @@ impl ServerHandle {
                 session: facts.session,
             })
             .collect();
-        let owners: Vec<SessionId> = self.state.read()?.ephemeral_owners().collect();
+        let owners = self.ephemeral_owners()?;
         let (mut ephemerals, mut text_bytes) =
             (Vec::new(), self.state.summary().sessions as u64 * DUMPED_SESSION_BYTES);
         for session in owners {
@@ -277,17 +279,42 @@ impl ServerHandle {
     }
 
     /// Returns the expiry times of sessions. Only the leader tracks them.
-    fn deadlines(&self, wall_ms: u64) -> Vec<SessionDeadline> {
-        let (sender, reply) = sync_channel(1);
-        let deadlines = match self.core.send(CoreEvent::Deadlines(sender)) {
-            Ok(()) => reply.recv_timeout(QUERY_TIMEOUT).unwrap_or_default(),
-            Err(_) => Vec::new(),
-        };
-        let dated = |(from_now, session): (Millis, _)| SessionDeadline {
-            expires_unix_ms: wall_ms + from_now.get(),
-            session,
-        };
-        deadlines.into_iter().map(dated).collect()
+    fn deadlines(&self) -> Result<Vec<SessionDeadline>, Stopping> {
+        let mut deadlines = Vec::new();
+        for sessions in self.collect_sessions(|_, session, _| Some(session))?.chunks(SESSIONS_PER_STEP) {
+            let ((sender, reply), wall_ms) = (sync_channel(1), clock::wall_ms() as u64);
+            self.core.send(CoreEvent::Deadlines(sessions.to_vec(), sender)).map_err(|_| Stopping)?;
+            let Ok(part) = reply.recv_timeout(QUERY_TIMEOUT) else { return Ok(Vec::new()) };
+            let dated = |(from_now, session): (Millis, _)| SessionDeadline {
+                expires_unix_ms: wall_ms + from_now.get(),
+                session,
+            };
+            deadlines.extend(part.into_iter().map(dated));
+        }
+        Ok(deadlines)
+    }
+
+    pub(crate) fn ephemeral_owners(&self) -> Result<Vec<SessionId>, Stopping> {
+        self.collect_sessions(|state, session, _| (state.ephemeral_count_of(session) > 0).then_some(session))
+    }
+
+    /// Scans the sessions in steps, between which the state's lock is released.
+    fn collect_sessions<T>(
+        &self,
+        select: impl Fn(&State, SessionId, &Session) -> Option<T>,
+    ) -> Result<Vec<T>, Stopping> {
+        let (mut selected, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
+        while let Some(first) = next {
+            let state = self.state.read()?;
+            let mut rest = state.sessions_from(first);
+            selected.extend(
+                rest.by_ref()
+                    .take(SESSIONS_PER_STEP)
+                    .filter_map(|(session, row)| select(&state, session, row)),
+            );
+            next = rest.next().map(|(session, _)| session);
+        }
+        Ok(selected)
     }
 
     /// Returns the data of `/zookeeper/config`.

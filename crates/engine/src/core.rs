@@ -1049,8 +1049,13 @@ impl Core {
         true
     }
 
-    /// Returns the expiry deadline of each session. Empty unless this server leads.
-    pub fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
+    /// Returns the expiry deadline of a session, if this server leads.
+    pub fn deadline_of(&self, session: SessionId, now: MonoTime) -> Option<MonoTime> {
+        self.role.tasks()?.expiry.deadline_of(session, now)
+    }
+
+    #[cfg(test)]
+    fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
         self.role.tasks().map_or_else(Vec::new, |leader| leader.expiry.deadlines(now))
     }
 

@@ -236,12 +236,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_inline_run_wakes_the_core_thread_for_deferred_work() {
+    fn an_inline_run_wakes_the_core_thread_for_remaining_work() {
         let Server { core, sender, .. } = Server::serving();
         sender.install_core(core);
         sender.shared.wakes_at.store(clock::now_us(), Ordering::Relaxed);
         let thread = sender.sleeper();
-        sender.enqueue(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
+        for _ in 0..10 * ostler_node::CoreSchedule::events(true) {
+            sender.enqueue(CoreEvent::Pulse(sync_channel(1).0)).unwrap();
+        }
         sender.run_inline(None);
         thread.wait_until_woken();
         assert_eq!(sender.shared.wakes_at.load(Ordering::Relaxed), 0);

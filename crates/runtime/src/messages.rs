@@ -47,8 +47,8 @@ pub enum CoreEvent {
     SaveSnapshot(SnapshotRequester),
     /// A snapshot from another server is durable and restored, or has failed and was logged.
     SnapshotRestored { index: LogIndex, state: Option<Box<State>> },
-    /// Requests the milliseconds until each session expires, for `dump`.
-    Deadlines(SyncSender<Vec<(Millis, SessionId)>>),
+    /// Requests the milliseconds until each of a few sessions expires, for `dump`.
+    Deadlines(Vec<SessionId>, SyncSender<Vec<(Millis, SessionId)>>),
     /// A liveness probe: reply at once.
     Pulse(SyncSender<()>),
     /// Reset the proposal statistics (`srst`).

@@ -614,7 +614,12 @@ impl Expiry {
         [self.deadlines.next(), over].into_iter().flatten().min()
     }
 
+    pub(crate) fn deadline_of(&self, session: SessionId, now: MonoTime) -> Option<MonoTime> {
+        Some(self.deadline(session, self.sessions.get(&session)?, now).at)
+    }
+
     /// Returns all sessions with their deadlines, earliest first.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn deadlines(&self, now: MonoTime) -> Vec<(MonoTime, SessionId)> {
         let mut deadlines: Vec<_> = self
             .sessions

@@ -23,7 +23,7 @@ use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
 use ostler_storage::SnapshotStore;
 use ostler_tree::EndCause;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, ServerId, SessionId};
+use ostler_types::{LogIndex, NodeId, ServerId};
 use parking_lot::Mutex;
 
 use crate::combiner::{CoreTask, FollowUp, RunBy};
@@ -89,8 +89,6 @@ pub struct CoreThread {
     follow_up: FollowUp,
     /// Slow effects, deferred to the core thread.
     deferred: Vec<CoreEffect>,
-    /// Requests for session deadlines, also deferred to the core thread.
-    deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
     schedule: CoreSchedule,
     is_stopping: bool,
     /// Deadline at which the core stops even if the log is not durable.
@@ -166,7 +164,6 @@ impl CoreThread {
             by: RunBy::OwnThread,
             follow_up: FollowUp::default(),
             deferred: Vec::new(),
-            deadline_requests: Vec::new(),
             schedule: CoreSchedule::new(tick_ms, clock::now()),
             is_stopping: false,
             stop_by: None,
@@ -243,9 +240,6 @@ impl CoreTask for CoreThread {
         }
         if !is_inline {
             std::mem::take(&mut self.deferred).into_iter().for_each(|effect| self.perform(effect));
-            std::mem::take(&mut self.deadline_requests)
-                .iter()
-                .for_each(|reply| self.reply_with_deadlines(reply, now));
         }
         self.core.set_timing(clock::now_us(), self.log.write_us());
         self.advance(now);
@@ -266,8 +260,7 @@ impl CoreTask for CoreThread {
     }
 
     fn next_iteration(&self) -> MonoTime {
-        let has_long_work = !self.deferred.is_empty() || !self.deadline_requests.is_empty();
-        if self.has_events || has_long_work {
+        if self.has_events || !self.deferred.is_empty() {
             return MonoTime::ZERO;
         }
         let now = clock::now();
@@ -340,7 +333,10 @@ impl CoreThread {
                 }
                 None => self.core.fetch_failed(index),
             },
-            CoreEvent::Deadlines(reply) => self.deadline_requests.push(reply),
+            CoreEvent::Deadlines(sessions, reply) => {
+                let from_now = |session| Some((self.core.deadline_of(session, now)?.since(now), session));
+                let _ = reply.send(sessions.into_iter().filter_map(from_now).collect());
+            }
             CoreEvent::Pulse(reply) => {
                 let _ = reply.send(());
             }
@@ -368,13 +364,6 @@ impl CoreThread {
         if let Some(up_to) = self.purge.take_due(&self.core) {
             self.log.purge(up_to);
         }
-    }
-
-    fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: MonoTime) {
-        let deadlines = self.core.deadlines(now);
-        let from_now = deadlines.into_iter().map(|(at, session)| (at.since(now), session));
-        // The requester may have timed out.
-        let _ = reply.send(from_now.collect());
     }
 
     fn peer(&mut self, event: PeerEvent, now: MonoTime) {

@@ -49,9 +49,8 @@ fn owners(path: &str, context: &Context) -> Result<Vec<(SessionId, PathMatch)>, 
     if state.read()?.lookup(path).is_none() {
         return Ok(Vec::new());
     }
-    let owners: Vec<SessionId> = state.read()?.ephemeral_owners().collect();
     let mut matched = Vec::new();
-    for session in owners {
+    for session in context.server.ephemeral_owners()? {
         let mut first: Option<PathMatch> = None;
         for part in context.server.ephemerals_of(session) {
             let mut paths = part?;

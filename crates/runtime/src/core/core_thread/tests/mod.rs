@@ -24,8 +24,8 @@ use ostler_platform::testing::{Log, TEST_TIMEOUT};
 use ostler_replication::{Nodes, Replicator, Settings};
 use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, SimDisk};
 use ostler_tree::{Command, EndCondition, Member, State};
-use ostler_types::Slot;
 use ostler_types::member::ServerSpec;
+use ostler_types::{SessionId, Slot};
 use tempfile::TempDir;
 
 use super::*;

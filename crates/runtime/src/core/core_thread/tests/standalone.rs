@@ -69,14 +69,12 @@ fn events_left_by_an_inline_run_do_not_wait_for_a_timer() {
 }
 
 #[test]
-fn session_deadlines_are_reported_by_the_core_thread() {
+fn session_deadlines_are_reported() {
     let mut server = Server::serving();
     server.enqueue(new_session());
     server.settle();
     let (reply, replies) = sync_channel(2);
-    server.enqueue(CoreEvent::Deadlines(reply));
-    server.core.iterate(RunBy::Inline(None));
-    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (0, MonoTime::ZERO));
+    server.enqueue(CoreEvent::Deadlines(server.sessions(), reply));
     server.core.iterate(RunBy::OwnThread);
     let [(in_ms, session)] = replies.try_recv().unwrap()[..] else { panic!("there is one session") };
     assert_eq!([session], server.sessions()[..]);

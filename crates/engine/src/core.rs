@@ -653,9 +653,13 @@ impl Core {
 
     /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
     fn run_leader_tasks(&mut self, now: MonoTime, wall_ms: i64) {
-        let (may_expire, time) = (self.may_expire(), self.log_time(now, wall_ms));
+        let is_due = self.role.tasks().and_then(Leader::next_deadline).is_some_and(|at| at <= now);
+        let due = (is_due || self.clock.is_check_due(now))
+            .then(|| (self.may_expire(), self.log_time(now, wall_ms)));
         let Some(leader) = self.role.tasks_mut() else { return };
-        leader.tick(self.replica.state(), self.findings.for_log(), may_expire, now, time);
+        if let Some((may_expire, time)) = due {
+            leader.tick(self.replica.state(), self.findings.for_log(), may_expire, now, time);
+        }
         if let Some(gap_ms) = leader.expiry.take_long_stall() {
             self.effects.notice(CoreNotice::Stalled(gap_ms));
         }

@@ -31,6 +31,8 @@ use alarm::ClockAlarm;
 const MAX_SKEW_MS: i64 = 5_000;
 /// Interval at which a server reports its wall clock.
 const REPORT_INTERVAL_MS: Millis = Millis(1_000);
+/// Interval at which a leader that stamps no entry compares its clock with the reports.
+const CHECK_INTERVAL_MS: Millis = Millis(10);
 /// Validity period of a clock report.
 const REPORT_TTL_MS: Millis = Millis(5_000);
 /// Clock reports that were queued during a stall longer than this are stale.
@@ -59,6 +61,7 @@ pub(super) struct LogClock {
     /// The last term in which this server became leader.
     noted_in: Option<Term>,
     alarm: ClockAlarm,
+    next_check: MonoTime,
 }
 
 impl LogClock {
@@ -75,6 +78,7 @@ impl LogClock {
             last_report: None,
             noted_in: None,
             alarm: ClockAlarm::default(),
+            next_check: now,
         }
     }
 
@@ -177,6 +181,11 @@ impl LogClock {
         (self.newest_ms, self.newest_at) = (stamp.time_ms, now);
     }
 
+    /// Whether the alarm needs a call of [`log_time`](Self::log_time).
+    pub(super) fn is_check_due(&self, now: MonoTime) -> bool {
+        now >= self.next_check
+    }
+
     /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
     pub(super) fn log_time(
         &mut self,
@@ -185,6 +194,7 @@ impl LogClock {
         peers: &Peers,
         effects: &mut Effects,
     ) -> Moment {
+        self.next_check = now + CHECK_INTERVAL_MS;
         let can_report = |node| node == peers.own() || peers.is_up_with(node, TIME_REPORT_VERSION);
         let (time, off_ms) = self.choose_time(now, wall_ms, peers.voters(), can_report);
         // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.

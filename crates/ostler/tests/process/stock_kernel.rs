@@ -1,5 +1,9 @@
 //! Memory limits with cgroup v2 and transparent huge pages. `.ci/kernel` runs these tests on Debian's kernel.
 
+use std::sync::Arc;
+
+use ostler_types::{CreateMode, open_acl};
+
 use crate::container::Container;
 use crate::memory::{create, fill};
 use crate::server::{Server, block_on, until, write_config};
@@ -39,5 +43,33 @@ fn the_setting_replaces_a_limit_outside_the_namespace() {
     block_on(async { assert!(fill(&server.client().await).await > 0) });
     server.kill();
     assert!(!start("memoryLimit=80M").stop().contains(WARNING));
+    assert_eq!(container.kills(), 0);
+}
+
+#[test]
+#[ignore = "needs the virtual machine of .ci/kernel"]
+fn pipelined_writes_do_not_fill_the_container_with_socket_buffers() {
+    static VALUE: [u8; 50_000] = [b'x'; 50_000];
+    let Some(container) = Container::or_skip(64 << 20).map(Arc::new) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let server = container.start(&write_config(dir.path(), ""));
+    let samples = block_on(async {
+        server.client().await.create("/a", &VALUE, &open_acl(), CreateMode::Persistent).await.unwrap();
+        let mut clients = Vec::new();
+        for _ in 0..50 {
+            clients.push(Arc::new(server.client().await));
+        }
+        let mut writes = tokio::task::JoinSet::new();
+        for client in clients.iter().cycle().take(600) {
+            let (client, container) = (client.clone(), container.clone());
+            writes.spawn(
+                async move { client.set_data("/a", &VALUE, -1).await.map(|_| container.stat("sock")) },
+            );
+        }
+        writes.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()
+    });
+    let most =
+        samples.unwrap_or_else(|error| panic!("{error}\n{}", server.stop())).into_iter().max().unwrap();
+    assert!(most < 6 << 20, "{most} bytes");
     assert_eq!(container.kills(), 0);
 }

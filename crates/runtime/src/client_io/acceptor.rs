@@ -14,6 +14,7 @@ use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::WriteFailureKind;
 use socket2::{SockRef, TcpKeepalive};
 
+use crate::client_io::socket_buffers::limit_unsent;
 use crate::client_io::tls::{Handshakes, PendingHandshake};
 use crate::client_io::worker::ConnectionDispatcher;
 use crate::limits::admission::{PortKind, ResourceLimits};
@@ -69,6 +70,15 @@ impl Listener {
             }
         }
         Ok(Listener { clients, linearizable, secure })
+    }
+
+    /// Limits the unread and the unsent bytes of new connections. This must precede the handshake, which announces a window.
+    pub fn limit_buffers(&self, bytes: usize) -> std::io::Result<()> {
+        self.all().map(|(socket, _)| SockRef::from(socket)).try_for_each(|socket| {
+            limit_unsent(&socket, bytes.try_into().unwrap_or(u32::MAX));
+            // Linux doubles the value, to allow for its overhead.
+            socket.set_recv_buffer_size(bytes / 2)
+        })
     }
 
     /// Returns the address of the plaintext client port, if any.
@@ -370,10 +380,14 @@ mod tests {
     fn accepted_sockets_inherit_the_options_of_their_port() {
         for tcp_keep_alive in [true, false] {
             let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
+            listener.limit_buffers(50_000).unwrap();
             for (socket, _) in listener.all() {
                 let _client = std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap();
                 socket.set_nonblocking(false).unwrap();
                 let (accepted, _) = socket.accept().unwrap();
+                assert!(SockRef::from(&accepted).recv_buffer_size().unwrap() <= 50_000);
+                #[cfg(target_os = "linux")]
+                assert_eq!(SockRef::from(&accepted).tcp_notsent_lowat().unwrap(), 50_000);
                 assert!(accepted.nodelay().unwrap());
                 assert_eq!(SockRef::from(&accepted).keepalive().unwrap(), tcp_keep_alive);
             }

@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use ostler_config::{AdminConfig, ListenAddress, ServerConfig};
 use ostler_platform::listen::{self, PortUse};
 use ostler_runtime::client_io::acceptor::Listener;
+use ostler_runtime::limits::memory::Sizes;
 
 use super::StartError;
 
@@ -35,6 +36,9 @@ pub(super) struct Addresses {
 impl Ports {
     pub(super) fn open(config: &ServerConfig) -> Result<Ports, StartError> {
         let clients = Listener::bind(&config.listen)?;
+        if let Some(bytes) = Sizes::new(config).socket_buffer {
+            clients.limit_buffers(bytes)?;
+        }
         let metrics = match &config.metrics.prometheus {
             Some(endpoint) => {
                 let attempts = config.listen.bind_attempts;

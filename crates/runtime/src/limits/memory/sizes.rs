@@ -36,6 +36,8 @@ pub struct Sizes {
     pub backup: usize,
     /// Entries that wait for the audit log.
     pub audit: usize,
+    /// A client connection's receive buffer, and the unsent bytes that the kernel takes. With `None`, each can grow to several MiB.
+    pub socket_buffer: Option<usize>,
     /// Number of I/O threads (not bytes). Each may hold a few requests of the largest size.
     pub workers: usize,
     /// A log segment. Recovery holds half of one in memory.
@@ -56,7 +58,7 @@ const ONE_ARENA_CONF: &str = "narenas:1";
 /// Also returns freed memory after half a second instead of ten. Under load that saves a sixth of a 64 MiB container,
 /// at a small CPU cost for writes.
 const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
-/// With more memory the delay does not matter.
+/// With more memory, neither that delay nor the socket buffers matter.
 const LOW_MEMORY_BYTES: u64 = 1 << 30;
 /// Huge pages pay off only with millions of znodes, which need a limit of this order.
 const HUGE_PAGES_BYTES: u64 = 4 << 30;
@@ -127,6 +129,9 @@ impl Sizes {
             backlog: part(32, 2 * MIB, 256 * MIB),
             backup: part(256, 256 * KIB, 8 * MIB),
             audit: part(32, MIB, 32 * MIB),
+            socket_buffer: limit
+                .is_some_and(|limit| limit < LOW_MEMORY_BYTES)
+                .then(|| part(1_024, 64 * KIB, MIB)),
             workers,
             segment: part(32, MIB, 1_024 * MIB) as u64 / PAGE * PAGE,
         }
@@ -158,6 +163,7 @@ mod tests {
             backlog: 2 * MIB,
             backup: 256 * KIB,
             audit: 2 * MIB,
+            socket_buffer: Some(64 * KIB),
             workers: 1,
             segment: 2 << 20,
         };
@@ -176,6 +182,7 @@ mod tests {
             backlog: 256 * MIB,
             backup: 8 * MIB,
             audit: 32 * MIB,
+            socket_buffer: None,
             workers: 8,
             segment: 1 << 30,
         };

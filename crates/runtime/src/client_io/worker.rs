@@ -144,6 +144,11 @@ impl Socket {
         Ok(count)
     }
 
+    /// A four-letter word may arrive together with the end of its input, so an unread socket is not ending.
+    fn is_ending(&self) -> bool {
+        self.lingering || self.read_closed && self.reads.has_any()
+    }
+
     /// Returns whether the connection is not closing and has had at least `times` [recent
     /// reads](RecentReads::recent_count).
     fn is_active(&self, times: usize, now: MonoTime) -> bool {
@@ -308,7 +313,10 @@ impl Worker {
         // Compute this before requeueing undrained sockets: they were read from, so they count as heard.
         let heard_through = self.heard_through.after(&self.ready);
         for id in self.unfinished.drain(..) {
-            self.ready.push(id, self.frontend.client_hash(id), false);
+            match &self.sockets[id.0 as usize] {
+                Some(socket) if socket.is_ending() => self.ready.push_teardown(id),
+                _ => self.ready.push(id, self.frontend.client_hash(id), false),
+            }
         }
         let is_sole_client = self.sole_client.has_sole_client();
         let mut next = Next::Continue;
@@ -489,8 +497,12 @@ impl Worker {
     fn mark_readable(&mut self, id: ConnId, read_closed: bool, now: MonoTime) {
         if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
             socket.read_closed |= read_closed;
-            if !socket.readable {
-                socket.readable = true;
+            if std::mem::replace(&mut socket.readable, true) {
+                return;
+            }
+            if socket.is_ending() {
+                self.ready.push_teardown(id);
+            } else {
                 self.ready.push(id, self.frontend.client_hash(id), socket.is_active(2, now));
             }
         }
@@ -573,6 +585,7 @@ impl Worker {
                     match self.frontend.end_of(id) {
                         Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.close_pacer.push(id),
                         None if socket.reads.was_in(self.iteration) => self.flush(id, now),
+                        Some(ConnectionEnd::SessionEnded(_)) => self.flushes.push_teardown(id),
                         end => self.flushes.push(
                             id,
                             self.frontend.client_hash(id),

@@ -22,6 +22,10 @@ impl RecentReads {
         self.at[1].is_none()
     }
 
+    pub(super) fn has_any(&self) -> bool {
+        self.at[0].is_some()
+    }
+
     /// Returns whether the newest read was in this iteration. Iterations count from 1.
     pub(super) fn was_in(&self, iteration: u64) -> bool {
         self.iteration == iteration

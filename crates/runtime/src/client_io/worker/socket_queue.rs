@@ -15,6 +15,8 @@ enum Lane {
     Ordinary,
     /// The first few items of each client while the queue is long. They do not wait for the thousand connections of another.
     Sparse,
+    /// Connections that are closing. The heartbeat of an idle client does not wait for thousands of them.
+    Teardown,
 }
 
 #[derive(Debug)]
@@ -29,16 +31,16 @@ struct Entry<T> {
 /// The lanes are served in turn. So no item starves, and a burst of ten thousand items in one lane hardly delays the others.
 #[derive(Debug)]
 pub(super) struct SocketQueue<T> {
-    lanes: [VecDeque<Entry<T>>; 3],
-    /// Number of queued items in each bucket.
-    queued: Box<[u32; BUCKETS]>,
+    lanes: [VecDeque<Entry<T>>; 4],
+    /// Number of queued items in each bucket. The last one has the closing connections, which count for no client.
+    queued: Box<[u32; BUCKETS + 1]>,
     pushed: u64,
     next_lane: usize,
 }
 
 impl<T> SocketQueue<T> {
     pub(super) fn new() -> SocketQueue<T> {
-        SocketQueue { lanes: Default::default(), queued: Box::new([0; BUCKETS]), pushed: 0, next_lane: 0 }
+        SocketQueue { lanes: Default::default(), queued: Box::new([0; BUCKETS + 1]), pushed: 0, next_lane: 0 }
     }
 
     /// `client` is a hash that the connections of one client have in common.
@@ -49,6 +51,14 @@ impl<T> SocketQueue<T> {
         if self.queued[bucket] < SPARSE_ITEMS && ahead(lane) >= SHORT_BATCH + ahead(Lane::Sparse) {
             lane = Lane::Sparse;
         }
+        self.push_to(lane, item, bucket);
+    }
+
+    pub(super) fn push_teardown(&mut self, item: T) {
+        self.push_to(Lane::Teardown, item, BUCKETS);
+    }
+
+    fn push_to(&mut self, lane: Lane, item: T, bucket: usize) {
         self.lanes[lane as usize].push_back(Entry { sequence: self.pushed, bucket, item });
         self.queued[bucket] += 1;
         self.pushed += 1;
@@ -156,5 +166,15 @@ mod tests {
             while queue.next() != Some('a') {}
             assert!(queue.has_served(mark));
         }
+    }
+
+    #[test]
+    fn an_idle_client_does_not_wait_for_closing_connections() {
+        let mut queue = SocketQueue::new();
+        (0..1_000).for_each(|item| queue.push_teardown(item));
+        (1_000..1_100).for_each(|item| queue.push(item, 0, false));
+        let mark = queue.mark();
+        assert_eq!((0..200).filter(|_| queue.next() >= Some(1_000)).count(), 100);
+        assert!(!queue.has_served(mark));
     }
 }

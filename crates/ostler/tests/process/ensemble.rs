@@ -215,9 +215,14 @@ impl Ensemble {
     /// Configures and starts servers that form an ensemble, and waits until they serve and have the ensemble's secret. A server
     /// that is stopped before it has the secret can only receive it at its address in the membership.
     pub fn form(&mut self, ids: &[u8], settings: &str) {
+        self.form_with(ids, |_| settings);
+    }
+
+    /// Like [`form`](Self::form), with settings for each server.
+    pub fn form_with<S: AsRef<str>>(&mut self, ids: &[u8], settings: impl Fn(u8) -> S) {
         let members: Vec<_> = ids.iter().map(|&id| (id, "participant")).collect();
         for &id in ids {
-            self.configure(id, &members, settings);
+            self.configure(id, &members, settings(id).as_ref());
             self.start(id);
         }
         for &id in ids {

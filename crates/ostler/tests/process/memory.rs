@@ -69,14 +69,7 @@ fn without_memory_creates_are_refused_until_deletes_free_some() {
 #[test]
 fn the_server_with_the_least_memory_decides_for_all() {
     let mut ensemble = Ensemble::new(3);
-    let members = [1, 2, 3].map(|id| (id, "participant"));
-    for id in 1..=3 {
-        ensemble.configure(id, &members, if id == 3 { "memoryLimit=128M" } else { "" });
-        ensemble.start(id);
-    }
-    for id in 1..=3 {
-        ensemble.wait_for_mode(id, &["leader", "follower"]);
-    }
+    ensemble.form_with(&[1, 2, 3], |id| if id == 3 { "memoryLimit=128M" } else { "" });
     block_on(async {
         let client = ensemble.client(1).await;
         let count = fill(&client).await;
@@ -99,18 +92,8 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
     // 60 MB, which fits into server 3's memory only once.
     const ZNODES: usize = 300;
     let mut ensemble = Ensemble::new(3);
-    let members = [1, 2, 3].map(|id| (id, "participant"));
-    for id in 1..=3 {
-        ensemble.configure(
-            id,
-            &members,
-            if id == 3 { "snapCount=50\nmemoryLimit=144M" } else { "snapCount=50" },
-        );
-        ensemble.start(id);
-    }
-    for id in 1..=3 {
-        ensemble.wait_for_mode(id, &["leader", "follower"]);
-    }
+    ensemble
+        .form_with(&[1, 2, 3], |id| if id == 3 { "snapCount=50\nmemoryLimit=144M" } else { "snapCount=50" });
     block_on(async {
         let client = ensemble.client(1).await;
         for number in 0..ZNODES {
@@ -351,16 +334,7 @@ fn a_server_without_memory_for_the_session_list_returns_its_pages() {
     // Their records on three servers exceed the 1 MiB that every report may take.
     const SESSIONS: usize = 600;
     let mut ensemble = Ensemble::new(3);
-    let members = [1, 2, 3].map(|id| (id, "participant"));
-    for id in 1..=3 {
-        ensemble.configure(
-            id,
-            &members,
-            &format!("{HTTP}\nmemoryLimit={}", if id == 3 { "32M" } else { "0" }),
-        );
-        ensemble.start(id);
-    }
-    ensemble.wait_until_all_serve();
+    ensemble.form_with(&[1, 2, 3], |id| format!("{HTTP}\nmemoryLimit={}", if id == 3 { "32M" } else { "0" }));
     let _live = block_on(async {
         for id in [1, 2].into_iter().cycle().take(SESSIONS) {
             ensemble.client(id).await.close().await.unwrap();

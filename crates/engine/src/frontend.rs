@@ -590,13 +590,10 @@ impl Frontend {
         Some(self.connections.get(id)?.generation)
     }
 
-    /// Returns a watched change for which this frontend has not been woken.
+    /// Returns the pending changes for which this frontend has not been woken.
     #[cfg(feature = "simulation")]
-    pub fn missed_change(&self) -> Option<Arc<ostler_tree::Change>> {
-        self.inbox
-            .unannounced()
-            .into_iter()
-            .find(|change| self.watches.may_trigger(change.event, &change.path))
+    pub fn unannounced_changes(&self) -> Vec<Arc<ostler_tree::Change>> {
+        self.inbox.unannounced()
     }
 
     /// Returns all watches with their sessions, in one step however many they are.

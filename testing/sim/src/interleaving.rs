@@ -87,6 +87,7 @@ impl World {
         for frontend in 0..self.options.frontends {
             let worker =
                 &mut self.servers[server].process.as_mut().expect("the process is running").workers[frontend];
+            worker.unannounced.record(&worker.frontend.unannounced_changes());
             for socket in std::mem::take(&mut worker.ready) {
                 self.read_socket(socket);
             }

@@ -35,6 +35,7 @@ use crate::client::SUPER;
 use crate::faults::slow_minority::SlowDisk;
 use crate::interleaving::CoreSlot;
 use crate::limits::ServerLimits;
+use crate::promises::watches::Unannounced;
 use crate::trace::hashed;
 use crate::wakeup::NextTurn;
 use crate::{Clock, Micros, Random};
@@ -201,6 +202,7 @@ pub(crate) struct Worker {
     /// Sockets that have become writable.
     pub(crate) writable: Vec<usize>,
     pub(crate) next_turn: NextTurn,
+    pub(crate) unannounced: Unannounced,
 }
 
 /// A snapshot that is being written.
@@ -494,6 +496,7 @@ impl Server {
                 ready: Vec::new(),
                 writable: Vec::new(),
                 next_turn: NextTurn::default(),
+                unannounced: Unannounced::default(),
             });
             inboxes.push(inbox);
         }

@@ -16,7 +16,7 @@ use ostler_wire::frame::{self, Scan};
 use ostler_wire::proxy::NOTICE_XID;
 
 use crate::faults::{Kind, Trigger};
-use crate::promises::{CheckResult, violation};
+use crate::promises::CheckResult;
 use crate::server::{CoreMessage, Server, known, lease_us};
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Scenario};
@@ -590,14 +590,7 @@ impl World {
             return;
         }
         let (ready, writable) = (std::mem::take(&mut worker.ready), std::mem::take(&mut worker.writable));
-        if let Some(change) = worker.frontend.missed_change() {
-            self.check(violation!(
-                Watches,
-                "s{} did not wake a frontend that watches {}",
-                server + 1,
-                change.path
-            ));
-        }
+        worker.unannounced.record(&worker.frontend.unannounced_changes());
         for number in ready {
             self.read_socket(number);
         }

@@ -46,7 +46,8 @@ impl World {
             // While a server is receiving a long setWatches, events carry no zxid (invariant 7a).
             let is_hidden = zxid <= 0 && !state.is_rearming && state.pending.iter().any(sets_watches);
             let zxid = if is_hidden { state.table.next_event(&checkers.model).unwrap_or(zxid) } else { zxid };
-            return checkers.watches.event(client, &mut state.table, zxid, change, &checkers.model);
+            checkers.watches.event(client, &mut state.table, zxid, change.clone(), &checkers.model)?;
+            return self.check_announced(client, zxid, &change.1);
         }
         // Some libraries match replies by position. Only authentication overtakes on ZooKeeper.
         let next = state.in_flight.iter().position(|&(sent, _)| (sent == Xid::AUTH) == (xid == Xid::AUTH));

@@ -4,6 +4,7 @@
 
 mod held;
 mod removed;
+mod unannounced;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,6 +12,7 @@ use ostler_types::{AuthId, EventType};
 
 use super::model::{Change, Model, READ, VisibleChange, allows};
 use super::{CheckResult, violation};
+pub(crate) use unannounced::Unannounced;
 
 /// Kinds of watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -34,6 +34,7 @@ mod session;
 mod stats;
 mod write;
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ use crate::audit::Audit;
 use crate::auth::AuthSettings;
 use crate::codec::command::CommandBuffer;
 use crate::replica::{FrontendRequests, Handshake};
-use crate::shared::inbox::Inbox;
+use crate::shared::inbox::{Inbox, Publication};
 use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, Migration, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
@@ -210,6 +211,8 @@ pub struct Frontend {
     settings: FrontendSettings,
     state: Arc<crate::shared::turnstile::Reader<State>>,
     inbox: Arc<Inbox>,
+    /// An empty queue, which is exchanged for the inbox's.
+    spare_inbox: VecDeque<Publication>,
     stats: Arc<FrontendStats>,
     connections: Connections,
     flow: FlowControl,
@@ -271,6 +274,7 @@ impl Frontend {
             state: Arc::new(crate::shared::turnstile::Reader::new(state, inbox.turnstile.clone())),
             watches: WatchTable::with_filter(inbox.filter.clone()),
             inbox,
+            spare_inbox: VecDeque::new(),
             stats,
             connections: Connections::default(),
             flow: FlowControl::default(),

@@ -187,12 +187,17 @@ impl<'s> View<'s> {
 
     #[inline(always)]
     fn acl(&self, znode: ZnodeKey) -> &'s AclList {
-        self.old(znode).and_then(OldZnode::meta).map_or_else(|| self.tree.acl(znode.0), |(_, acl)| acl)
+        match self.old(znode).and_then(OldZnode::meta) {
+            Some((_, acl)) => acl,
+            None => self.tree.acl(znode.0),
+        }
     }
 
     fn meta(&self, znode: ZnodeKey) -> Meta {
-        let current = || self.tree.znodes.get(znode.0).meta();
-        self.old(znode).and_then(OldZnode::meta).map_or_else(current, |(meta, _)| meta)
+        match self.old(znode).and_then(OldZnode::meta) {
+            Some((meta, _)) => meta,
+            None => self.tree.znodes.get(znode.0).meta(),
+        }
     }
 
     /// Only the name and parent of the result belong to this view.

@@ -16,6 +16,7 @@ impl Frontend {
             settings: _,
             state: _,
             inbox,
+            spare_inbox: _,
             stats: _,
             connections,
             flow,

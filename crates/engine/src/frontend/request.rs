@@ -147,7 +147,7 @@ impl<'b> ClientRequest<'b> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn kind(&self) -> Kind {
         if matches!(self.progress, Progress::Refused(_)) { Kind::Refused } else { self.operation.kind() }
     }

@@ -153,13 +153,18 @@ impl Inbox {
             .collect()
     }
 
-    /// Takes all publications. The caller holds the state's read lock.
+    #[cfg(test)]
     pub(crate) fn take(&self) -> VecDeque<Publication> {
+        self.replace(VecDeque::new())
+    }
+
+    /// Takes all publications, and leaves an empty queue whose allocation is reused. The caller holds the state's read lock.
+    pub(crate) fn replace(&self, empty: VecDeque<Publication>) -> VecDeque<Publication> {
         let mut queue = self.queue.lock();
         self.waiting.store(false, Ordering::Release);
         self.is_announced.store(false, Ordering::Relaxed);
         self.is_checked.store(false, Ordering::Relaxed);
-        std::mem::take(&mut *queue)
+        std::mem::replace(&mut *queue, empty)
     }
 
     /// Whether the frontend has any watch, or a pipelined read that may set one. Set under the state's read lock and read under

@@ -139,12 +139,15 @@ impl GroupCommit {
     /// changed.
     pub(crate) fn is_due(&mut self, rounds: usize, batch: &BatchBuilder) -> bool {
         self.observe(rounds, batch.commands());
-        let second_round_bytes = if self.is_closed_loop {
+        rounds == 0 && !self.is_holding || batch.is_due(self.second_round_bytes())
+    }
+
+    fn second_round_bytes(&self) -> usize {
+        if self.is_closed_loop {
             usize::MAX
         } else {
             (SECOND_ROUND_BYTES * self.round_us.max(FAST_ROUND_US) / FAST_ROUND_US) as usize
-        };
-        rounds == 0 && !self.is_holding || batch.is_due(second_round_bytes)
+        }
     }
 
     fn observe(&mut self, rounds: usize, waiting: u64) {

@@ -18,6 +18,9 @@ use crate::frontend::request::request_queue::{RequestQueue, Wait};
 use crate::shared::inbox::Published;
 use crate::{ConnId, ConnToken};
 
+/// The queue of a longer backlog is freed instead of reused.
+const MAX_SPARE_PUBLICATIONS: usize = 64;
+
 impl Frontend {
     /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
     /// state's zxid is in its connection's output.
@@ -32,10 +35,14 @@ impl Frontend {
 
     #[inline(never)]
     fn handle_publications(&mut self, state: &State, now: MonoTime) {
-        for publication in self.inbox.take() {
+        let mut publications = self.inbox.replace(std::mem::take(&mut self.spare_inbox));
+        while let Some(publication) = publications.pop_front() {
             for item in publication.items {
                 self.handle_published(item, publication.zxid, state, now);
             }
+        }
+        if publications.capacity() <= MAX_SPARE_PUBLICATIONS {
+            self.spare_inbox = publications;
         }
     }
 

@@ -199,7 +199,7 @@ impl Frontend {
     }
 
     /// Charges a connection for the znodes that a read has counted.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn charge_visits(&mut self, id: ConnId, znodes: usize, now: MonoTime) {
         if znodes > 0 {
             self.charge_read(id, cost::of_visits(znodes), now);

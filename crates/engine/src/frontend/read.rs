@@ -125,6 +125,7 @@ impl Frontend {
             let outline = Outline::of_query(request.operation, &query, &self.settings);
             return Err(Stop::LongReply(Box::new(outline)));
         };
+        let (result, shared) = (result.map(drop), result.unwrap_or(0));
         // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
         if result == Err(ErrorCode::NoNode) && is_record_read(request.operation, query.path()) {
             return self.serve_record(cx, request);
@@ -133,7 +134,7 @@ impl Frontend {
             self.watch(cx.id, read.path(), modes);
         }
         self.after_read(cx, query.as_read(), result);
-        self.answer_read(cx, request, result);
+        self.answer_read(cx, request, result, shared);
         Ok(())
     }
 
@@ -156,7 +157,7 @@ impl Frontend {
             return Err(Stop::LongReply(Box::new(outline)));
         };
         self.set_read_watches(cx, request, &outline);
-        self.answer_read(cx, request, result);
+        self.answer_read(cx, request, result.map(drop), 0);
         Ok(())
     }
 
@@ -201,7 +202,7 @@ impl Frontend {
             }
             _ => result = self.change_watches(cx, &decoded),
         }
-        self.answer_read(cx, request, result);
+        self.answer_read(cx, request, result, 0);
         Ok(())
     }
 
@@ -217,7 +218,7 @@ impl Frontend {
     }
 
     /// Appends the reply to the output, or returns the error of a single read. `query` is that read, decoded. Returns `None` if the
-    /// reply must be a long one.
+    /// reply must be a long one, and otherwise the number of its shared bytes that the output's length omits.
     #[inline(always)]
     fn reply_at_once(
         &mut self,
@@ -226,7 +227,7 @@ impl Frontend {
         form: ReplyForm,
         query: Option<&Query<'_>>,
         mut cursor: ReadCursor,
-    ) -> Option<Result<(), ErrorCode>> {
+    ) -> Option<Result<usize, ErrorCode>> {
         let is_short = || matches!(query, Some(Query::Read(Read::Exists { .. }) | Query::Descendants(_)));
         // A read from a pin finds the output full only if the estimates were wrong, or if other connections have filled it since.
         if cx.pin.is_some() && !is_short() && !self.can_reply_at_once(cx.id) {
@@ -238,24 +239,25 @@ impl Frontend {
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
         if result == Ok(false) && query.is_some() && cursor.may_be_cached() {
             let may_share = connection.can_share_output() && connection.output.reserved() == 0;
-            let output = (&mut connection.output, may_share);
-            return ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
-                .map(|_| Ok(()));
+            let (before, output) = (connection.output.len(), (&mut connection.output, may_share));
+            let length = ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)?;
+            return Some(Ok(length - (connection.output.len() - before)));
         }
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             self.note_denied(cx.id, request, cursor.denied, cx.now);
         }
-        if result == Ok(false) { None } else { Some(result.map(drop)) }
+        if result == Ok(false) { None } else { Some(result.map(|_| 0)) }
     }
 
-    /// Completes a read whose reply is in the output, or whose error is not yet.
+    /// Completes a read whose reply is in the output, or whose error is not yet. The output's length omits `shared` bytes of the reply.
     #[inline(always)]
     pub(super) fn answer_read(
         &mut self,
         cx: &RequestContext<'_>,
         request: &ClientRequest<'_>,
         result: Result<(), ErrorCode>,
+        shared: usize,
     ) {
         if let Err(error) = result {
             self.connections[cx.id].reply_error(ErrorBody::None, cx.xid, cx.view.zxid(), error);
@@ -264,8 +266,7 @@ impl Frontend {
             }
         }
         let (connection, op) = (&mut self.connections[cx.id], request.operation.nearest());
-        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output())
-            + connection.output.take_new_shared_len();
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output()) + shared;
         if bytes > LARGE_REPLY_BYTES {
             self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
         }

@@ -40,7 +40,6 @@ struct SharedPart {
     preceding: usize,
     bytes: Arc<Vec<u8>>,
     unsent: Range<usize>,
-    is_new: bool,
 }
 
 impl SharedPart {
@@ -116,16 +115,9 @@ impl Output {
         assert!(!self.has_shared() && bytes.len() > 1, "an output has one shared part, which is not empty");
         let last = bytes.len() - 1;
         self.bytes.insert(at, bytes[last]);
-        let shared = SharedPart { preceding: at - self.sent, bytes, unsent: 0..last, is_new: true };
+        let shared = SharedPart { preceding: at - self.sent, bytes, unsent: 0..last };
         self.sealed += shared.copied_len();
         self.shared = Some(Box::new(shared));
-    }
-
-    /// Returns the number of shared bytes that were inserted since the last call, and that [`len`](Self::len) omits.
-    #[inline]
-    pub(in crate::frontend) fn take_new_shared_len(&mut self) -> usize {
-        let Some(shared) = &mut self.shared else { return 0 };
-        if std::mem::take(&mut shared.is_new) { shared.unsent.len() - shared.copied_len() } else { 0 }
     }
 
     /// Returns how many of the next `count` bytes are shared, and marks those as sent.
@@ -355,7 +347,7 @@ mod tests {
         let mut output = Output::default();
         output.insert_shared(0, Arc::new(vec![0; 10 * COPIED_BYTES]));
         assert_eq!(output.len(), scaled(COPIED_BYTES) + 1);
-        assert_eq!(output.len() + output.take_new_shared_len(), 10 * COPIED_BYTES);
+        assert_eq!(output.unsent_len(), 10 * COPIED_BYTES);
         output.advance(COPIED_BYTES);
         output.unshare();
         assert_eq!(output.len(), 9 * COPIED_BYTES);

@@ -239,7 +239,7 @@ impl ReadCursor {
             .advance(source, &mut Part { is_only: true, ..Part::new(&mut frame, lists, source.form, 1, 1) })
             .ok()?;
         let Step::CachedNames { position, .. } = &mut cursor.step else { return None };
-        let shared = lists.share(position).filter(|_| may_share);
+        let shared = lists.shareable(position).filter(|_| may_share).cloned();
         let shared_len = shared.as_ref().map_or(0, |names| names.len());
         if lists.names(position).len() - shared_len > bytes {
             return None;
@@ -389,7 +389,7 @@ impl ReadCursor {
                 Step::CachedNames { position, .. }
                     if part.is_only
                         && source.form == ReplyForm::Single
-                        && part.lists.share(position).is_some() =>
+                        && part.lists.shareable(position).is_some() =>
                 {
                     return Ok(false);
                 }

@@ -131,9 +131,9 @@ impl ListCache {
     }
 
     /// Returns the same names for an output, unless a copy is cheaper.
-    pub(super) fn share(&self, position: &Position) -> Option<Arc<Vec<u8>>> {
+    pub(super) fn shareable(&self, position: &Position) -> Option<&Arc<Vec<u8>>> {
         let names = &self.entries[self.index_of(position)].names;
-        (names.len() >= self.min_children * scaled(MIN_SHARED_BYTES_PER_CHILD)).then(|| names.clone())
+        (names.len() >= self.min_children * scaled(MIN_SHARED_BYTES_PER_CHILD)).then_some(names)
     }
 
     /// Appends the next names. Returns the position after them, unless the recording has ended.
@@ -268,7 +268,8 @@ mod tests {
     #[test]
     fn names_in_an_output_are_kept_and_counted() {
         let mut cache = cache();
-        let names = insert(&mut cache, "/a", &[1; 60]).and_then(|hit| cache.share(&hit)).unwrap();
+        let names =
+            insert(&mut cache, "/a", &[1; 60]).and_then(|hit| cache.shareable(&hit).cloned()).unwrap();
         assert!(insert(&mut cache, "/b", &[2; 60]).is_none());
         drop(names);
         assert!(insert(&mut cache, "/b", &[2; 60]).is_some());

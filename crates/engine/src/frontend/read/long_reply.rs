@@ -350,8 +350,6 @@ impl Frontend {
             && let Some(bytes) =
                 ReadCursor::reply_from_cache(&source, cx.xid, (output, true), &mut self.lists, 0)
         {
-            // The length is known here.
-            output.take_new_shared_len();
             return Ok(Progress::Done { bytes });
         }
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {

@@ -474,7 +474,7 @@ impl Frontend {
         if connection.output.has_unsent() {
             connection.output.block(now);
         } else {
-            connection.output.blocked = None;
+            connection.output.unblock();
             connection.output.shrink(&mut self.buffer_pool);
         }
         self.flow.output_written(connection, &self.settings);

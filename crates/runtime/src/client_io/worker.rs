@@ -119,7 +119,7 @@ impl Socket {
 
     /// Writes once, at most `most` bytes of `output`. Returns the number of bytes written.
     fn write(&mut self, output: &mut Output, most: usize, ciphertext: &mut [u8]) -> std::io::Result<usize> {
-        let slices @ [own, shared, _] = output.slices();
+        let [own, shared, _] = output.slices();
         if !shared.is_empty() && self.usual_unsent.is_none() {
             self.usual_unsent = limit_unsent(&(&self.stream).into(), KERNEL_UNSENT_BYTES);
         } else if let Some(usual) =
@@ -133,12 +133,7 @@ impl Socket {
         let count = if shared.is_empty() {
             self.stream.write(&own[..own.len().min(most)])?
         } else {
-            let mut left = most;
-            self.stream.write_vectored(&slices.map(|slice| {
-                let count = slice.len().min(left);
-                left -= count;
-                IoSlice::new(&slice[..count])
-            }))?
+            self.stream.write_vectored(&output.slices_up_to(most).map(IoSlice::new))?
         };
         output.advance(count);
         Ok(count)

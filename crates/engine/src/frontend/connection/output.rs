@@ -66,6 +66,15 @@ impl Output {
         [before, &shared.bytes[shared.unsent.clone()], after]
     }
 
+    /// The [slices](Self::slices), cut off after `most` bytes in total.
+    pub fn slices_up_to(&self, mut most: usize) -> [&[u8]; 3] {
+        self.slices().map(|slice| {
+            let count = slice.len().min(most);
+            most -= count;
+            &slice[..count]
+        })
+    }
+
     /// The first of the [slices](Self::slices) that is not empty, if any.
     #[inline]
     pub fn unsent(&self) -> &[u8] {
@@ -86,15 +95,13 @@ impl Output {
 
     /// Removes up to `most` of the bytes that can be sent now, and returns a copy.
     pub fn take(&mut self, most: usize) -> Vec<u8> {
-        let mut taken = Vec::new();
-        for slice in self.slices() {
-            taken.extend_from_slice(&slice[..slice.len().min(most - taken.len())]);
-        }
+        let taken = self.slices_up_to(most).concat();
         self.advance(taken.len());
         taken
     }
 
-    /// Records that the socket accepts bytes again, although the next write is postponed.
+    /// Records that the socket accepts bytes again.
+    #[inline]
     pub fn unblock(&mut self) {
         self.blocked = None;
     }
@@ -137,7 +144,7 @@ impl Output {
     pub fn advance(&mut self, count: usize) {
         self.sent += if self.shared.is_some() { count - self.advance_shared(count) } else { count };
         if count > 0 {
-            self.blocked = None;
+            self.unblock();
         }
         if self.sent == self.bytes.len() {
             self.bytes.clear();

@@ -264,12 +264,17 @@ impl Fleet {
     }
 
     /// Closes these sessions without calling [`Handler::on_closed`].
-    fn end(&mut self, sessions: std::ops::Range<usize>) -> Result<()> {
+    fn end(
+        &mut self,
+        sessions: std::ops::Range<usize>,
+        mut between_batches: impl FnMut(&mut Self) -> Result<()>,
+    ) -> Result<()> {
         let mut close = Vec::new();
         Request::CloseSession.encode(Xid(i32::MAX), &mut close);
         for index in sessions {
             if index.is_multiple_of(CLOSES_AT_ONCE) {
                 self.send_heartbeats()?;
+                between_batches(self)?;
             }
             let socket = &mut self.sockets[index];
             if matches!(socket.phase, Phase::Closing | Phase::Closed) {
@@ -290,17 +295,16 @@ impl Fleet {
         handler: &mut impl Handler,
     ) -> Result<()> {
         let mut last_read = Instant::now();
-        for first in sessions.clone().step_by(CLOSES_AT_ONCE) {
-            self.end(first..sessions.end.min(first + CLOSES_AT_ONCE))?;
+        self.end(sessions, |fleet| {
             if last_read.elapsed() >= READ_INTERVAL {
-                self.poll_once(Duration::ZERO, handler)?;
-                while self.events.iter().count() == self.events.capacity() {
-                    self.poll_once(Duration::ZERO, handler)?;
+                fleet.poll_once(Duration::ZERO, handler)?;
+                while fleet.events.iter().count() == fleet.events.capacity() {
+                    fleet.poll_once(Duration::ZERO, handler)?;
                 }
                 last_read = Instant::now();
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Returns the silences since the last call, including those that continue.
@@ -415,7 +419,7 @@ impl Fleet {
     /// Closes every session and waits for the server to close the connections.
     pub(super) fn close(mut self) -> Result<()> {
         let all = 0..self.sockets.len();
-        self.end(all.clone())?;
+        self.end(all.clone(), |_| Ok(()))?;
         let deadline = Instant::now() + REPLY_TIMEOUT;
         while self.connected(all.clone()) > 0 {
             if Instant::now() > deadline {

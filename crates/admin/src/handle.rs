@@ -228,7 +228,7 @@ impl ServerHandle {
         let sessions = match self.metrics.mode() {
             Some(Mode::Leader | Mode::Standalone) => Sessions::Deadlines(self.deadlines()?),
             Some(Mode::Follower | Mode::Observer | Mode::ReadOnly) | None => {
-                Sessions::Timeouts(self.collect_sessions(|_, session, row| Some((session, row.timeout_ms)))?)
+                Sessions::Timeouts(self.collect_sessions(|session, row| (session, row.timeout_ms))?)
             }
         };
         let connections = self
@@ -281,7 +281,7 @@ impl ServerHandle {
     /// Returns the expiry times of sessions. Only the leader tracks them.
     fn deadlines(&self) -> Result<Vec<SessionDeadline>, Stopping> {
         let mut deadlines = Vec::new();
-        for sessions in self.collect_sessions(|_, session, _| Some(session))?.chunks(SESSIONS_PER_STEP) {
+        for sessions in self.collect_sessions(|session, _| session)?.chunks(SESSIONS_PER_STEP) {
             let ((sender, reply), wall_ms) = (sync_channel(1), clock::wall_ms() as u64);
             self.core.send(CoreEvent::Deadlines(sessions.to_vec(), sender)).map_err(|_| Stopping)?;
             let Ok(part) = reply.recv_timeout(QUERY_TIMEOUT) else { return Ok(Vec::new()) };
@@ -295,26 +295,31 @@ impl ServerHandle {
     }
 
     pub(crate) fn ephemeral_owners(&self) -> Result<Vec<SessionId>, Stopping> {
-        self.collect_sessions(|state, session, _| (state.ephemeral_count_of(session) > 0).then_some(session))
+        self.collect_in_steps(|state, first, owners| {
+            let mut rest = state.ephemeral_owners_from(first);
+            owners.extend(rest.by_ref().take(SESSIONS_PER_STEP));
+            rest.next()
+        })
     }
 
-    /// Scans the sessions in steps, between which the state's lock is released.
-    fn collect_sessions<T>(
-        &self,
-        select: impl Fn(&State, SessionId, &Session) -> Option<T>,
-    ) -> Result<Vec<T>, Stopping> {
-        let (mut selected, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
-        while let Some(first) = next {
-            let state = self.state.read()?;
+    fn collect_sessions<T>(&self, select: impl Fn(SessionId, &Session) -> T) -> Result<Vec<T>, Stopping> {
+        self.collect_in_steps(|state, first, selected| {
             let mut rest = state.sessions_from(first);
-            selected.extend(
-                rest.by_ref()
-                    .take(SESSIONS_PER_STEP)
-                    .filter_map(|(session, row)| select(&state, session, row)),
-            );
-            next = rest.next().map(|(session, _)| session);
+            selected.extend(rest.by_ref().take(SESSIONS_PER_STEP).map(|(session, row)| select(session, row)));
+            rest.next().map(|(session, _)| session)
+        })
+    }
+
+    /// Releases the state's lock after each step, which returns the session at which the next one starts.
+    fn collect_in_steps<T>(
+        &self,
+        step: impl Fn(&State, SessionId, &mut Vec<T>) -> Option<SessionId>,
+    ) -> Result<Vec<T>, Stopping> {
+        let (mut collected, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
+        while let Some(first) = next {
+            next = step(&*self.state.read()?, first, &mut collected);
         }
-        Ok(selected)
+        Ok(collected)
     }
 
     /// Returns the data of `/zookeeper/config`.

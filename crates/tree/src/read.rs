@@ -261,6 +261,11 @@ impl State {
         self.tree.ephemeral_owners()
     }
 
+    /// The same, from the id `first` on.
+    pub fn ephemeral_owners_from(&self, first: SessionId) -> impl Iterator<Item = SessionId> {
+        self.tree.ephemeral_owners_from(first)
+    }
+
     /// Checks up to `scan` containers and TTL znodes from `cursor` on, and adds idle ones to `found`. Returns the next
     /// cursor, or `None` at the end.
     pub fn cleaner_candidates(

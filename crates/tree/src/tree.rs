@@ -138,6 +138,10 @@ impl Tree {
         self.ephemerals.keys().copied()
     }
 
+    pub(crate) fn ephemeral_owners_from(&self, first: SessionId) -> impl Iterator<Item = SessionId> {
+        self.ephemerals.range(first..).map(|(&session, _)| session)
+    }
+
     /// Containers and TTL znodes after `after`.
     pub(crate) fn cleanable_after(&self, after: Option<ZnodeId>) -> impl Iterator<Item = ZnodeId> {
         let from = after.map_or(ZnodeId::ROOT, |id| ZnodeId(id.0.saturating_add(1)));

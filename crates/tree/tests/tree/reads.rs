@@ -22,6 +22,7 @@ fn sessions_and_their_ephemerals_are_listed_in_the_order_of_their_ids() {
     let ids @ [first, second, third] = [1, 2, 3].map(session_id);
     assert_eq!(ids.map(|id| state.ephemeral_count_of(id)), [1, 0, 2]);
     assert_eq!(Vec::from_iter(state.ephemeral_owners()), [first, third]);
+    assert_eq!(Vec::from_iter(state.ephemeral_owners_from(third)), [third]);
     assert_eq!(Vec::from_iter(state.sessions_from(second).map(|(id, _)| id)), [second, third]);
     write(&mut state, 1, Op::Delete { path: "/b", version: -1 }).unwrap();
     assert_eq!(Vec::from_iter(state.ephemeral_owners()), [third]);

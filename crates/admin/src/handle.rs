@@ -1,6 +1,6 @@
 //! A handle to the running server, with the queries behind the four-letter words and the admin HTTP interface.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::atomic::AtomicI64;
@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::{Effect, ServerConfig, Word};
-use ostler_engine::{Audit, AuditEntry, AuditResult, ConnectionInfo, Recorder};
+use ostler_engine::{Audit, AuditEntry, AuditResult, ConnId, ConnectionInfo, Recorder};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::client_io::worker::ConnectionDispatcher;
@@ -39,6 +39,8 @@ pub const TRACE_MASK: i64 = 306;
 
 /// Sessions that are read under one hold of the state or the core: a fraction of a millisecond.
 const SESSIONS_PER_STEP: usize = 1_024;
+/// Connections that a worker reads at once. Each step waits for an iteration of the worker, and probes wait for `stat`.
+const CONNECTIONS_PER_STEP: usize = 4_096;
 /// The lines of a session and of its connection in `dump`.
 const DUMPED_SESSION_BYTES: u64 = 128;
 
@@ -198,8 +200,21 @@ impl ServerHandle {
         self.recorder.server().get()
     }
 
-    fn connection_facts(&self) -> Vec<ConnectionInfo> {
-        self.query_workers(WorkerMessage::Connections).into_iter().flatten().collect()
+    /// Reads the connections in steps, between which the workers serve their clients. All ages are relative to `now`.
+    pub(crate) fn connection_facts(&self, now: MonoTime) -> Vec<ConnectionInfo> {
+        let request = |worker: &WorkerHandle, first| {
+            worker.run_step(move |frontend| frontend.connection_page(first, CONNECTIONS_PER_STEP, now))
+        };
+        let mut facts = Vec::new();
+        let mut pending =
+            VecDeque::from_iter(self.workers.iter().map(|worker| (worker, request(worker, ConnId(0)))));
+        while let Some((worker, reply)) = pending.pop_front() {
+            if let Ok((page, next)) = reply.recv_timeout(QUERY_TIMEOUT) {
+                pending.extend(next.map(|first| (worker, request(worker, first))));
+                facts.extend(page);
+            }
+        }
+        facts
     }
 
     /// Returns the addresses of the clients that use TLS.
@@ -214,7 +229,7 @@ impl ServerHandle {
 
     pub(crate) fn connections(&self) -> Vec<ConnectionReport> {
         let (now, wall_ms) = (clock::now(), clock::wall_ms());
-        self.connection_facts().iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
+        self.connection_facts(now).iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
     }
 
     pub(crate) fn digests(&self) -> Vec<DigestReport> {
@@ -232,7 +247,7 @@ impl ServerHandle {
             }
         };
         let connections = self
-            .connection_facts()
+            .connection_facts(now)
             .iter()
             .map(|facts| ConnectionDeadline {
                 expires_unix_ms: connection_deadline(facts, now, wall_ms),

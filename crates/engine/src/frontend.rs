@@ -566,9 +566,21 @@ impl Frontend {
         Some(self.connections[connection.id].output.len())
     }
 
-    /// Returns the statistics of every connection, for `cons` and `stat`.
+    /// Returns the statistics of every connection, in one step however many they are.
     pub fn connection_info(&self, now: MonoTime) -> Vec<ConnectionInfo> {
-        self.connections.iter().map(|c| c.facts(now)).collect()
+        self.connection_page(ConnId(0), usize::MAX, now).0
+    }
+
+    /// Returns the statistics of up to `count` connections, and the first id of the next page, if any.
+    pub fn connection_page(
+        &self,
+        first: ConnId,
+        count: usize,
+        now: MonoTime,
+    ) -> (Vec<ConnectionInfo>, Option<ConnId>) {
+        let mut ids = self.connections.possible_ids_from(first);
+        let page = ids.by_ref().filter_map(|id| Some(self.connections.get(id)?.facts(now))).take(count);
+        (page.collect(), ids.next())
     }
 
     /// Resets the counters of every connection (`crst`).

@@ -7,8 +7,8 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 
 use mio::Waker;
 use ostler_engine::{
-    ConnToken, ConnectionInfo, Frontend, FrontendId, FrontendRequests, LoginAnswer, Move, MoveRefusal,
-    PathStats, SnapshotRead, WatchInfo,
+    ConnToken, Frontend, FrontendId, FrontendRequests, LoginAnswer, Move, MoveRefusal, PathStats,
+    SnapshotRead, WatchInfo,
 };
 use ostler_peers::PeerEvent;
 use ostler_replication::{LogRead, LogReadOutcome, SnapshotOffer};
@@ -123,8 +123,6 @@ pub enum WorkerMessage {
     Login(LoginAnswer),
     /// Send the reply to a snapshot read or an API request.
     Snapshot(ConnToken, Result<Vec<u8>, ErrorCode>),
-    /// List the connections.
-    Connections(SyncSender<Vec<ConnectionInfo>>),
     /// List the watches.
     Watches(SyncSender<Vec<WatchInfo>>),
     /// List the watchers of this path.

@@ -147,3 +147,20 @@ fn sizes_of_frames_events_and_ends_are_counted_until_they_are_reset() {
     stats.reset();
     assert_eq!((sizes(), told(), stats.dropped(), stats.received.get()), ([0; 3], [(0, 0); 4], 0, 0));
 }
+
+#[test]
+fn pages_list_each_connection_once() {
+    let mut world = World::new();
+    let mut sessions = Vec::from_iter((0..7).map(|_| world.connect(0, 4_000)));
+    for closed in sessions.drain(2..4) {
+        world.call(closed.peer, 1, &Request::CloseSession);
+    }
+    let (mut listed, mut next) = (Vec::new(), Some(ostler_engine::ConnId(0)));
+    while let Some(first) = next {
+        let (page, rest) = world.frontends[0].connection_page(first, 2, world.now);
+        assert!(page.len() <= 2);
+        listed.extend(page.iter().map(|connection| connection.session));
+        next = rest;
+    }
+    assert_eq!(listed, Vec::from_iter(sessions.iter().map(|session| session.id)));
+}

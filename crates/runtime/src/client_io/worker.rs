@@ -380,9 +380,6 @@ impl Worker {
                     self.frontend.answer_snapshot(token, answer, now)
                 }
                 // The requester may have timed out, so send errors are ignored.
-                Ok(WorkerMessage::Connections(reply)) => {
-                    let _ = reply.send(self.frontend.connection_info(now));
-                }
                 Ok(WorkerMessage::Watches(reply)) => {
                     let _ = reply.send(self.frontend.watch_info());
                 }

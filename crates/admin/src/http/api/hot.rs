@@ -101,7 +101,7 @@ impl ServerLoad {
 }
 
 fn clients(context: &Context) -> Vec<BusyClient> {
-    let reported = context.server.query_workers(WorkerMessage::Connections).into_iter().flatten();
+    let reported = context.server.connection_facts(clock::now()).into_iter();
     let connections: Vec<ConnectionInfo> =
         reported.filter(|reported| reported.session != SessionId::NONE).collect();
     let mut rates: Vec<(f64, &ConnectionInfo)> =

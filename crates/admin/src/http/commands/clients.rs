@@ -58,9 +58,11 @@ pub(super) struct Connections {
 
 impl Connections {
     pub(super) fn of(server: &ServerHandle, detail: Detail) -> Connections {
-        let encrypted = server.encrypted_peers();
+        // Clients connect and disconnect during the scan.
+        let (mut encrypted, connections) = (server.encrypted_peers(), server.connections());
+        encrypted.append(&mut server.encrypted_peers());
         let (secure, plain): (Vec<_>, Vec<_>) =
-            server.connections().into_iter().partition(|connection| encrypted.contains(&connection.peer));
+            connections.into_iter().partition(|connection| encrypted.contains(&connection.peer));
         let all = |some: Vec<ConnectionReport>| some.iter().map(|one| Connection::new(one, detail)).collect();
         Connections { connections: all(plain), secure_connections: all(secure) }
     }

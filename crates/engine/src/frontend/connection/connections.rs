@@ -93,6 +93,11 @@ impl Connections {
         self.table.iter().map(|(_, connection)| connection)
     }
 
+    /// Includes ids that are not in use.
+    pub(in crate::frontend) fn possible_ids_from(&self, first: ConnId) -> impl Iterator<Item = ConnId> {
+        (first.0..self.table.capacity() as u32).map(ConnId)
+    }
+
     pub(in crate::frontend) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Connection> {
         self.table.iter_mut().map(|(_, connection)| connection)
     }

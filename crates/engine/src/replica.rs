@@ -816,15 +816,10 @@ impl Replica {
         if !self.is_registered() {
             return;
         }
-        let is_former = |id, row: &Session| {
-            id != newest && row.server == self.slot && row.program.as_deref() == Some(program)
-        };
-        let former: Vec<(SessionId, Generation)> = state
-            .sessions()
-            .filter(|&(id, row)| is_former(id, row))
-            .map(|(id, row)| (id, row.generation))
-            .collect();
-        for (session, generation) in former {
+        let slot = self.slot;
+        let former =
+            state.sessions_of_program(program).filter(|&(id, row)| id != newest && row.server == slot);
+        for (session, &Session { generation, .. }) in former {
             match self.attached.get(&session) {
                 Some(&(_, frontend)) => {
                     self.outbox.push(frontend, Published::ProgramStarted { session, generation })

@@ -251,6 +251,11 @@ impl State {
         paths
     }
 
+    /// The sessions that a [program](Self::set_program) owns, in the order of their ids.
+    pub fn sessions_of_program(&self, program: &str) -> impl Iterator<Item = (SessionId, &Session)> {
+        self.sessions.of_program(program)
+    }
+
     /// Returns the number of ephemerals that a session owns.
     pub fn ephemeral_count_of(&self, session: SessionId) -> usize {
         self.tree.ephemerals(session).len()

@@ -1,6 +1,6 @@
 //! Sessions as replicated state (invariants 5 and 6), and the lanes that give them their ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::{Generation, Sequence, SessionId, Slot, WriteId};
 
@@ -84,6 +84,8 @@ pub(crate) struct SessionTable {
     pub(crate) stash: Option<SessionStash>,
     /// For each session whose last attaches were fenced moves, the generation before them. Derived from apply, and not in snapshots.
     moved_since: BTreeMap<SessionId, Generation>,
+    /// The sessions that have a program, by the hash of its name.
+    by_program: BTreeSet<(u64, SessionId)>,
 }
 
 impl SessionTable {
@@ -120,20 +122,36 @@ impl SessionTable {
         self.keep_for_snapshot(id);
         let digest = digest::of_session(id, &row);
         self.sum = self.sum.wrapping_add(digest);
-        if let Some((_, old)) = self.rows.insert(id, (row, digest)) {
-            self.sum = self.sum.wrapping_sub(old);
+        let program = row.program.as_deref().map(program_hash);
+        if let Some(old) = self.rows.insert(id, (row, digest)) {
+            self.unindex(id, old);
         }
+        self.by_program.extend(program.map(|hash| (hash, id)));
     }
 
     pub(crate) fn remove(&mut self, id: SessionId) {
         self.keep_for_snapshot(id);
         self.moved_since.remove(&id);
-        if let Some((_, old)) = self.rows.remove(&id) {
-            self.sum = self.sum.wrapping_sub(old);
+        if let Some(old) = self.rows.remove(&id) {
+            self.unindex(id, old);
         }
     }
 
-    /// Changes a row in place, if there is one.
+    fn unindex(&mut self, id: SessionId, (row, digest): (Session, u64)) {
+        self.sum = self.sum.wrapping_sub(digest);
+        if let Some(program) = row.program {
+            self.by_program.remove(&(program_hash(&program), id));
+        }
+    }
+
+    pub(crate) fn of_program(&self, program: &str) -> impl Iterator<Item = (SessionId, &Session)> {
+        let hash = program_hash(program);
+        let ids = self.by_program.range((hash, SessionId(i64::MIN))..=(hash, SessionId(i64::MAX)));
+        ids.map(|&(_, id)| (id, &self.rows[&id].0))
+            .filter(move |(_, row)| row.program.as_deref() == Some(program))
+    }
+
+    /// Changes a row in place, if there is one. Its program must stay the same.
     pub(crate) fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
         self.keep_for_snapshot(id);
         if let Some((row, digest)) = self.rows.get_mut(&id) {
@@ -175,6 +193,10 @@ impl SessionTable {
             Ok(())
         }
     }
+}
+
+fn program_hash(name: &str) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(name.as_bytes())
 }
 
 /// The lanes of all servers.

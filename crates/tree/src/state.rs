@@ -520,7 +520,9 @@ impl State {
 
     /// Records the program that owns the session. Like [`remember`](Self::remember), this is part of applying a write.
     pub fn set_program(&mut self, session: SessionId, program: &str) {
-        self.sessions.update(session, |row| row.program = Some(program.into()));
+        if let Some(row) = self.sessions.get(session) {
+            self.sessions.put(session, Session { program: Some(program.into()), ..row.clone() });
+        }
     }
 
     /// Completes a transaction.

@@ -1,7 +1,7 @@
 //! Read access to sessions, quotas and cleaner candidates.
 
-use ostler_tree::{CleanerCursor, Moment, Quota, Settings};
-use ostler_types::Term;
+use ostler_tree::{CleanerCursor, Command, EndCause, EndCondition, Moment, Quota, Settings, State};
+use ostler_types::{Slot, Term};
 
 use crate::support::commands::{List, Op, Step, session_id, take, world};
 use crate::support::writes::{create, write};
@@ -100,4 +100,23 @@ fn a_multi_keeps_only_the_list_that_counts_afterwards() {
     write(&mut state, 1, Op::Multi(vec![lock, Op::Delete { path: "/a", version: -1 }])).unwrap();
     assert!(state.lookup("/a").is_none());
     assert_eq!(state.acl_list_count(), lists);
+}
+
+#[test]
+fn sessions_are_found_by_their_current_program() {
+    let mut state = world();
+    let [first, second, third] = [1, 2, 3].map(session_id);
+    for (session, program) in [(third, "/a"), (second, "/a"), (first, "/a"), (first, "/a"), (second, "/b")] {
+        state.set_program(session, program);
+    }
+    let found = |state: &State| {
+        ["/a", "/b"].map(|program| Vec::from_iter(state.sessions_of_program(program).map(|(id, _)| id)))
+    };
+    assert_eq!(found(&state), [vec![first, third], vec![second]]);
+    let (condition, cause) = (EndCondition::Always, EndCause::Killed);
+    state.apply(
+        &Command::EndSession { session: first, condition, cause, last_heard_ms: 0, owner: Slot(1) },
+        None,
+    );
+    assert_eq!(found(&state), [[third], [second]]);
 }

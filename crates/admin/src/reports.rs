@@ -43,6 +43,12 @@ impl Reporter {
                     serve_api(frontend, *request);
                     continue;
                 }
+                AdminRequest::Connections { frontend, connection, is_healthy } => {
+                    let clients = self.server.state.connected_clients(&self.server.recorder, is_healthy);
+                    let reply = WorkerMessage::Snapshot(connection, Ok(clients.to_json()));
+                    self.server.workers[frontend.0 as usize].send(reply);
+                    continue;
+                }
             };
             // Sending fails only during shutdown.
             match word_of(&question.bytes) {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ostler_diagnosis::FullRecord;
-use ostler_engine::{CHILDREN_AT_ONCE, Recorder, SharedState};
+use ostler_engine::{CHILDREN_AT_ONCE, ConnectedClients, Recorder, SharedState};
 use ostler_platform::clock;
 use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
@@ -93,6 +93,12 @@ impl StateReader {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Does not wait for a long command, so a session that is ending may have lost some of its ephemerals.
+    pub(crate) fn connected_clients(&self, recorder: &Recorder, is_healthy: bool) -> ConnectedClients {
+        let connections = recorder.open_connections();
+        connections.report(&self.state.read(), is_healthy)
     }
 
     /// Returns the data of a znode. Waits only for a command that has changed it.

@@ -191,6 +191,8 @@ pub enum Effect {
     Text(ConnToken, Vec<u8>, IpAddr),
     /// An administrator calls the HTTP API. Reply with [`Frontend::answer_snapshot`].
     Api(Box<ApiRequest>),
+    /// An administrator requests the [connected clients](Recorder::open_connections). Reply with [`Frontend::answer_snapshot`].
+    Connections { connection: ConnToken, is_healthy: bool },
     /// A client requests a snapshot of this server. Reply with [`Frontend::answer_snapshot`].
     Snapshot(ConnToken, SnapshotRead),
     /// A SASL step that may block on files or the network. Reply with [`Frontend::answer_login`].

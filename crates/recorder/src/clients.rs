@@ -99,37 +99,38 @@ impl Recorder {
 
     /// Collects the connections of this server's clients. The state need not be locked meanwhile.
     pub fn open_connections(&self) -> OpenConnections {
-        let mut by_kind = [const { Vec::new() }; 3];
+        let (mut direct, mut keeper, mut proxied) = (Vec::new(), Vec::new(), 0);
         scan_live(
             &mut self.records.lock(),
             || (),
             |_, session, history| {
                 let Some(connection) = history.open_connection() else { return };
-                let [direct, keeper, proxied] = &mut by_kind;
-                let group = match connection.marks.client() {
-                    ClientKind::Direct => direct,
-                    ClientKind::Keeper => keeper,
-                    ClientKind::Proxied(_) => proxied,
-                };
-                group.push((connection.opened_ms, session, connection.generation));
+                let entry = (connection.opened_ms, session, connection.generation);
+                match connection.marks.client() {
+                    ClientKind::Direct => direct.push(entry),
+                    ClientKind::Keeper => keeper.push(entry),
+                    ClientKind::Proxied(_) => proxied += 1,
+                }
             },
         );
+        let mut by_kind = [direct, keeper];
         by_kind.iter_mut().for_each(|group| group.sort_unstable());
-        OpenConnections { server: self.settings.server.get(), by_kind }
+        OpenConnections { server: self.settings.server.get(), by_kind, proxied }
     }
 }
 
-/// The time, session and generation of each open connection, oldest first.
+/// The time, session and generation of each open connection, oldest first. Proxied ones are only counted.
 #[derive(Debug)]
 pub struct OpenConnections {
     server: i64,
-    by_kind: [Vec<(i64, SessionId, u32)>; 3],
+    by_kind: [Vec<(i64, SessionId, u32)>; 2],
+    proxied: usize,
 }
 
 impl OpenConnections {
     /// Lists the newest sessions. The count of the others may include some that have just moved. `is_healthy` is passed on to the reader.
     pub fn report(self, state: &State, is_healthy: bool) -> ConnectedClients {
-        let [direct, keeper, proxied] = self.by_kind.map(|all| {
+        let [direct, keeper] = self.by_kind.map(|all| {
             let mut rest = all.into_iter().rev();
             let current = rest.by_ref().filter(|&(_, session, attach)| is_current(session, attach, state));
             let sessions = Vec::from_iter(current.take(MAX_LISTED).map(|(_, session, attach)| Connected {
@@ -148,7 +149,7 @@ impl OpenConnections {
             is_healthy,
             direct,
             keeper,
-            proxied: proxied.count,
+            proxied: self.proxied,
         }
     }
 }

@@ -111,6 +111,12 @@ pub enum AdminRequest {
     Word(FourLetterRequest),
     /// The reply is a [`WorkerMessage::Snapshot`].
     Api(FrontendId, Box<ostler_engine::ApiRequest>),
+    /// A read of the connected clients, with the same kind of reply.
+    Connections {
+        frontend: FrontendId,
+        connection: ConnToken,
+        is_healthy: bool,
+    },
 }
 
 /// A request from another thread to a worker.

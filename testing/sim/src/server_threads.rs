@@ -613,7 +613,7 @@ impl World {
                 | Effect::OverMemoryShare(_)
                 | Effect::Delayed(..)
                 | Effect::Probe(_) => {}
-                Effect::Text(..) | Effect::Api(_) => {
+                Effect::Text(..) | Effect::Api(_) | Effect::Connections { .. } => {
                     unreachable!("no simulated client sends four-letter words or calls the API")
                 }
                 Effect::Snapshot(..) => unreachable!("no simulated client requests a snapshot"),

@@ -76,6 +76,8 @@ pub(super) enum Stop {
     LongReply(Box<Outline>),
     /// The server provides the reply.
     Snapshot(SnapshotRead),
+    /// The server provides the list of its connected clients.
+    Connections,
     /// The server's HTTP API provides the reply. The box keeps this type small.
     #[expect(clippy::box_collection)]
     Api(Box<String>),

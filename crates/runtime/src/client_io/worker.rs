@@ -601,6 +601,14 @@ impl Worker {
                 Effect::Api(request) => {
                     let _ = self.admin_requests.send(AdminRequest::Api(self.frontend_id, request));
                 }
+                Effect::Connections { connection, is_healthy } => {
+                    let frontend = self.frontend_id;
+                    let _ = self.admin_requests.send(AdminRequest::Connections {
+                        frontend,
+                        connection,
+                        is_healthy,
+                    });
+                }
                 Effect::Login(step) => {
                     // The login threads outlive the workers.
                     let _ = self.logins.send((self.frontend_id, step));

@@ -7,6 +7,7 @@ pub(in crate::frontend) mod snapshots;
 
 use ostler_recorder::{ChangeQueryError, Part, Recorder, SearchDepth, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
+use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::replay::ReplayStep;
@@ -21,7 +22,7 @@ use crate::frontend::request::operation::Operation;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::write_request::WriteRequest;
 use crate::frontend::request::{ClientRequest, RequestContext, Stop};
-use crate::frontend::{Admission, Frontend};
+use crate::frontend::{Admission, Effect, Frontend};
 use crate::replica::restore_subtree;
 
 use snapshots::SnapshotRead;
@@ -259,6 +260,9 @@ impl Frontend {
             VirtualZnode::Snapshot(read) if is_get && self.connections[cx.id].is_super() => {
                 return Err(Stop::Snapshot(read));
             }
+            VirtualZnode::Connections if is_get && self.may_read_records(cx.id) => {
+                return Err(Stop::Connections);
+            }
             VirtualZnode::Api if self.may_read_records(cx.id) => {
                 if let Request::GetData { path, watch: false } = &decoded {
                     return Err(Stop::Api(Box::new(path[ROOT.len() + API.len() + 2..].into())));
@@ -269,6 +273,19 @@ impl Frontend {
         let result = self.read_records(*cx, &decoded, target);
         self.answer_read(cx, request, result, 0);
         Ok(())
+    }
+
+    /// Leaves the scan of all connections to the server. The connection's later requests wait behind this one.
+    pub(in crate::frontend) fn list_connections(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        now: MonoTime,
+    ) {
+        self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
+        let (lease, admission) = (&self.settings.lease, &self.settings.admission);
+        let is_healthy = lease.holds_for_all(now) && admission.writes_allowed() && admission.growth_allowed();
+        self.effects.push(Effect::Connections { connection: self.connections[id].token, is_healthy });
     }
 
     /// Appends the complete reply to the output, or nothing on error.
@@ -300,12 +317,6 @@ impl Frontend {
             VirtualZnode::Root => recorder.describe_server(now),
             VirtualZnode::Sessions if wants_data => recorder.list(Part::First, state, now),
             VirtualZnode::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
-            VirtualZnode::Connections if wants_data => {
-                let (lease, admission) = (&self.settings.lease, &self.settings.admission);
-                let is_healthy =
-                    lease.holds_for_all(now) && admission.writes_allowed() && admission.growth_allowed();
-                recorder.open_connections().report(state, is_healthy).to_json()
-            }
             VirtualZnode::Sessions
             | VirtualZnode::SessionsFrom(_)
             | VirtualZnode::Connections

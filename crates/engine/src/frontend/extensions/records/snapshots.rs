@@ -74,7 +74,7 @@ impl Frontend {
         self.effects.push(Effect::Snapshot(self.connections[id].token, read));
     }
 
-    /// Delivers the result of an [`Effect::Snapshot`] or an [`Effect::Api`].
+    /// Delivers the result of an [`Effect::Snapshot`], an [`Effect::Api`] or an [`Effect::Connections`].
     pub fn answer_snapshot(
         &mut self,
         connection: ConnToken,
@@ -97,7 +97,7 @@ impl Frontend {
                     .data_and_stat(Some(bytes), &Stat { data_length: bytes.len() as i32, ..Stat::default() });
             }
             drop(reply);
-            // Disk time does not count as latency.
+            // The work of other threads does not count as latency.
             self.answered(id, OpCode::GetData, xid, zxid, now, now);
             self.make_runnable(id);
         }

@@ -325,6 +325,21 @@ fn an_idle_connection_is_closed_when_the_lease_ends() {
 }
 
 #[test]
+fn idle_connections_are_closed_in_the_order_of_their_timeouts() {
+    let (mut frontend, inbox, first) = with_session();
+    frontend.settings.session_timeout_ms = 1_000..=1_500;
+    let short = connect(&mut frontend, &inbox);
+    frontend.settings.session_timeout_ms = 12_000..=12_000;
+    let long = connect(&mut frontend, &inbox);
+    for (id, end_ms) in [(short, Millis(1_000)), (first, LEASE_END_MS), (long, Millis(8_000))] {
+        frontend.tick(START + end_ms - Millis(30));
+        assert!(!frontend.is_closing(id));
+        frontend.tick(START + end_ms);
+        assert_eq!(end(&mut frontend, id, START + end_ms), Some(ConnectionEnd::LeaseOver));
+    }
+}
+
+#[test]
 fn deferred_requests_are_not_served_after_the_end_of_the_lease() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START + Millis(10));

@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::frontend::connection::{Connection, ConnectionEnd, Pause, Phase};
 use crate::shared::lease::LeaseState;
 
 /// Interval between checks of all connections while some leases may have expired.
@@ -23,6 +23,29 @@ pub(in crate::frontend) struct LeaseChecks {
     next: MonoTime,
     /// Whether a connection may be paused for [`Pause::Lease`].
     has_paused: bool,
+    /// At most the shortest timeout of a connection. `None` if no connection needs a lease.
+    shortest_timeout_ms: Option<u32>,
+}
+
+impl LeaseChecks {
+    /// Includes a connection with this timeout.
+    pub(super) fn cover(&mut self, timeout_ms: u32) {
+        self.shortest_timeout_ms = Some(timeout_ms.min(self.shortest_timeout_ms.unwrap_or(u32::MAX)));
+    }
+}
+
+impl Connection {
+    /// Returns the timeout on which the connection's lease depends, if it needs one.
+    fn leased_timeout_ms(&self) -> Option<u32> {
+        match &self.phase {
+            // Read-only sessions exist only while there is no contact with a quorum.
+            _ if self.is_read_only => None,
+            Phase::Established => Some(self.timeout_ms),
+            Phase::Checking(checking) => Some(checking.timeout_ms),
+            Phase::Connecting(connecting) => Some(connecting.timeout_ms),
+            Phase::Fresh | Phase::Text => None,
+        }
+    }
 }
 
 impl Frontend {
@@ -76,12 +99,26 @@ impl Frontend {
     /// available input, so that it counts as heartbeats.
     #[inline]
     pub(in crate::frontend) fn enforce_lease(&mut self, now: MonoTime) {
-        let LeaseChecks { next, has_paused } = self.lease_checks;
-        if (!has_paused && self.settings.lease.holds_for_all(now)) || now < next {
+        if self.lease_checks.has_paused || !self.settings.lease.holds_for_all(now) {
+            self.check_leases(now);
+        }
+    }
+
+    /// The contact also ages on an overloaded server, which needless scans would slow further.
+    #[cold]
+    fn check_leases(&mut self, now: MonoTime) {
+        let LeaseChecks { next, has_paused, shortest_timeout_ms } = self.lease_checks;
+        // A handshake's lease ends before that of a session with the same timeout.
+        let are_valid =
+            shortest_timeout_ms.is_none_or(|timeout_ms| self.settings.lease.admits(timeout_ms, now));
+        if (are_valid && !has_paused) || now < next {
             return;
         }
-        self.lease_checks = LeaseChecks { next: now + CHECK_INTERVAL_MS, has_paused: false };
+        self.lease_checks = LeaseChecks { next: now + CHECK_INTERVAL_MS, ..LeaseChecks::default() };
         for id in self.connection_ids() {
+            if let Some(timeout_ms) = self.connections[id].leased_timeout_ms() {
+                self.lease_checks.cover(timeout_ms);
+            }
             let is_paused = self.connections[id].flow.paused() == Some(Pause::Lease);
             self.lease_checks.has_paused |= is_paused;
             match self.lease_state(id, now) {
@@ -98,16 +135,11 @@ impl Frontend {
         if lease.holds_for_all(now) {
             return LeaseState::Valid;
         }
-        // Read-only sessions exist only while there is no contact with a quorum.
-        let Some(connection) = self.connections.get(id).filter(|it| !it.is_read_only) else {
-            return LeaseState::Valid;
-        };
-        let timeout_ms = match &connection.phase {
-            Phase::Established => return lease.state(connection.session, connection.timeout_ms, now),
-            Phase::Checking(checking) => checking.timeout_ms,
-            Phase::Connecting(connecting) => connecting.timeout_ms,
-            Phase::Fresh | Phase::Text => return LeaseState::Valid,
-        };
-        if lease.admits(timeout_ms, now) { LeaseState::Valid } else { LeaseState::Ended }
+        let Some(connection) = self.connections.get(id) else { return LeaseState::Valid };
+        match (connection.leased_timeout_ms(), &connection.phase) {
+            (Some(timeout_ms), Phase::Established) => lease.state(connection.session, timeout_ms, now),
+            (Some(timeout_ms), _) if !lease.admits(timeout_ms, now) => LeaseState::Ended,
+            _ => LeaseState::Valid,
+        }
     }
 }

@@ -4,6 +4,9 @@
 //! leader, oldest first. Apply accepts each exactly once and in its session's order. The leader may reorder sessions, so each
 //! has a *stream*, and commands leave from the front of their stream. New sessions share a stream, and so do resumes and the commands without a
 //! ticket. Those three are *urgent*: they are forwarded before any later command.
+//!
+//! Closes are an exception to that order, because only a limited number is forwarded at a time. The leader would queue the others, and
+//! receiving them would delay other clients' writes.
 
 use std::collections::VecDeque;
 
@@ -11,7 +14,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
-use ostler_fairness::{FairQueue, Run, Size, Ticket};
+use ostler_fairness::{FairQueue, Run, SessionWork, Size, Ticket};
 use ostler_types::SessionId;
 use ostler_types::threshold::scaled;
 use slab::Slab;
@@ -23,6 +26,9 @@ use crate::{ConnToken, FrontendId};
 const CHUNK_BYTES: usize = 256 << 10;
 /// A session with more pending chunks than this does not use the [reserve](Part::Reserve) for further ones.
 const MAX_OVERTAKING_CHUNKS: usize = 32;
+/// One close may be forwarded for this many bytes of the window, which usually allows 1,024 closes. Those of a few servers fill the
+/// leader's window even on slow disks.
+const WINDOW_BYTES_PER_CLOSE: usize = 8 << 10;
 /// The stream of the commands without a ticket.
 const URGENT: u64 = SessionId::NONE.0.cast_unsigned();
 
@@ -42,6 +48,14 @@ enum Part {
     Reserve,
 }
 
+/// The state of a close with regard to their limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Close {
+    /// It is the only chunk of its stream. One that follows writes could occupy its place for as long as the leader delays those.
+    Held,
+    Counted,
+}
+
 /// Commands that were numbered together.
 #[derive(Debug)]
 struct Chunk {
@@ -55,6 +69,7 @@ struct Chunk {
     ticket: Option<Ticket>,
     serial: u64,
     forwarded_in: Option<Part>,
+    close: Option<Close>,
     /// The next chunk of the stream.
     next: Option<usize>,
 }
@@ -82,6 +97,9 @@ pub(crate) struct Pending {
     fresh: VecDeque<(Ticket, ChunkRef)>,
     /// The chunk that has left `delayed` and waits for space. Only urgent chunks enter the main part before it.
     due: Option<ChunkRef>,
+    /// The closes that were [held](Close::Held), oldest first, and the number of counted ones.
+    held_closes: VecDeque<ChunkRef>,
+    counted_closes: usize,
     serial: u64,
     newest: ChunkRef,
     /// Total size of the forwarded chunks in bytes, by [`Part`].
@@ -122,22 +140,60 @@ impl Pending {
             ticket,
             serial,
             forwarded_in: None,
+            close: None,
             next: None,
         });
         let (_, last) =
             self.streams.entry(ticket.map_or(URGENT, |ticket| ticket.stream)).or_insert((index, index));
         if *last != index {
-            self.chunks[std::mem::replace(last, index)].next = Some(index);
+            let previous = std::mem::replace(last, index);
+            let chunk = &mut self.chunks[previous];
+            chunk.next = Some(index);
+            // After a resume, writes can follow the close, and must not be forwarded before it.
+            if chunk.close.is_some() {
+                self.release_close(previous);
+            }
         }
         self.newest = (serial, index);
         self.queue(self.newest);
     }
 
     fn queue(&mut self, chunk: ChunkRef) {
-        self.chunks[chunk.1].forwarded_in = None;
-        match self.chunks[chunk.1].shared_by() {
+        let queued = &mut self.chunks[chunk.1];
+        (queued.forwarded_in, queued.close) = (None, None);
+        match queued.shared_by() {
+            Some(ticket)
+                if SessionWork::of(ticket.class) == Some(SessionWork::Close)
+                    && self.streams[&ticket.stream] == (chunk.1, chunk.1) =>
+            {
+                queued.close = Some(Close::Held);
+                self.held_closes.push_back(chunk);
+            }
             Some(ticket) => self.fresh.push_back((ticket, chunk)),
             None => self.urgent.push_back(chunk),
+        }
+    }
+
+    #[cold]
+    fn release_closes(&mut self, window: usize) {
+        while self.counted_closes < window.div_ceil(WINDOW_BYTES_PER_CLOSE)
+            && let Some(chunk) = self.held_closes.pop_front()
+        {
+            if self.contains(chunk) {
+                self.release_close(chunk.1);
+            }
+        }
+    }
+
+    /// Queues a close like a write, unless that has been done.
+    #[cold]
+    fn release_close(&mut self, index: usize) {
+        if let Chunk { close: Some(close @ Close::Held), ticket: Some(ticket), serial, .. } =
+            &mut self.chunks[index]
+        {
+            *close = Close::Counted;
+            self.counted_closes += 1;
+            self.fresh.push_back((*ticket, (*serial, index)));
         }
     }
 
@@ -162,6 +218,9 @@ impl Pending {
         if let Some(&next) = self.urgent.front() {
             let part = [Part::Reserve, Part::Main].into_iter().find(|&part| self.fits(next, part, window))?;
             return Some((self.urgent.pop_front()?, part));
+        }
+        if !self.held_closes.is_empty() {
+            self.release_closes(window);
         }
         while let Some((ticket, next)) = self.fresh.pop_front() {
             let part = if self.due.is_none() && self.delayed.is_empty() { Part::Main } else { Part::Reserve };
@@ -236,13 +295,19 @@ impl Pending {
         self.chunks.get(index).is_some_and(|chunk| chunk.serial == serial)
     }
 
+    /// Whether any command is not forwarded yet, even if the limits do not allow that now.
     pub(crate) fn has_new(&self) -> bool {
-        !(self.urgent.is_empty() && self.due.is_none() && self.delayed.is_empty() && self.fresh.is_empty())
+        !(self.urgent.is_empty()
+            && self.due.is_none()
+            && self.delayed.is_empty()
+            && self.fresh.is_empty()
+            && self.held_closes.is_empty())
     }
 
     /// Marks all commands as not forwarded, because the leader has changed or may not have received them.
     pub(crate) fn forward_again(&mut self) {
         (self.urgent, self.delayed, self.fresh, self.due, self.forwarded_bytes) = Default::default();
+        (self.held_closes, self.counted_closes) = Default::default();
         let mut all: Vec<ChunkRef> = self.chunks.iter().map(|(index, chunk)| (chunk.serial, index)).collect();
         all.sort_unstable();
         all.into_iter().for_each(|chunk| self.queue(chunk));
@@ -269,7 +334,8 @@ impl Pending {
         let waiter = chunk.waiter;
         chunk.at += length;
         if chunk.at == chunk.bytes.len() {
-            let Chunk { at: length, forwarded_in, next, .. } = self.chunks.remove(stream.get().0);
+            let Chunk { at: length, forwarded_in, close, next, .. } = self.chunks.remove(stream.get().0);
+            self.counted_closes -= usize::from(close == Some(Close::Counted));
             self.bytes -= length;
             if let Some(part) = forwarded_in {
                 self.forwarded_bytes[part as usize] -= length;
@@ -476,13 +542,60 @@ mod tests {
         assert_eq!(ahead, Some(2));
     }
 
+    fn push_close(pending: &mut Pending, session: u64) -> (Key, Bytes) {
+        let (key, commands) = push_write(&mut Pending::default(), session, 1);
+        let ticket = Some(SessionWork::Close.ticket(session, 0));
+        pending.push_run(Run { ticket, commands: commands.clone() });
+        (key, commands)
+    }
+
+    #[test]
+    fn closes_are_forwarded_a_few_at_a_time_and_after_writes() {
+        let (mut pending, window) = (Pending::default(), 2 * WINDOW_BYTES_PER_CLOSE);
+        let (keys, closes): (Vec<_>, Vec<_>) =
+            (1..=6).map(|session| push_close(&mut pending, session)).unzip();
+        let (key, write) = push_write(&mut pending, 7, 1);
+        assert_eq!(Vec::from_iter(pending.take_new(window)), [&write, &closes[0], &closes[1]]);
+        pending.complete(key).unwrap();
+        assert_eq!((pending.take_new(window).count(), pending.has_new()), (0, true));
+        pending.complete(keys[0]).unwrap();
+        assert_eq!(Vec::from_iter(pending.take_new(window)), closes[2..3]);
+        // The previous leader had accepted one of them.
+        pending.forward_again();
+        pending.complete(keys[1]).unwrap();
+        assert_eq!(Vec::from_iter(pending.take_new(window)), closes[2..4]);
+        assert_eq!(Vec::from_iter(pending.take_new(usize::MAX)), closes[4..]);
+        assert!(!pending.has_new());
+    }
+
+    #[test]
+    fn a_close_behind_writes_does_not_count_towards_the_limit() {
+        let (mut pending, window) = (Pending::default(), WINDOW_BYTES_PER_CLOSE);
+        let (_, write) = push_write(&mut pending, 1, 7);
+        let [(_, busy), (_, quiet)] = [1, 2].map(|session| push_close(&mut pending, session));
+        assert_eq!(Vec::from_iter(pending.take_new(window)), [write, busy, quiet]);
+    }
+
+    #[test]
+    fn no_write_overtakes_a_close_in_its_stream() {
+        let (mut pending, window) = (Pending::default(), WINDOW_BYTES_PER_CLOSE);
+        let [(key, _), (_, close)] = [1, 2].map(|session| push_close(&mut pending, session));
+        assert_eq!(pending.take_new(window).count(), 1);
+        let (_, write) = push_write(&mut pending, 2, 2);
+        assert_eq!(Vec::from_iter(pending.take_new(window)), [&close, &write]);
+        assert_eq!(pending.take_new(usize::MAX).count(), 0);
+        pending.complete(key).unwrap();
+        pending.forward_again();
+        assert_eq!(Vec::from_iter(pending.take_new(window)), [close, write]);
+    }
+
     #[test]
     fn discarding_returns_the_waiting_connections() {
         let waiter =
             Waiter { frontend: FrontendId(1), connection: ConnToken { id: crate::ConnId(2), serial: 3 } };
         let mut pending = Pending::default();
         pending.push(refused(1..=1));
-        pending.push_handshake(refused(2..=2), ostler_fairness::SessionWork::Open.ticket(1, 0), waiter);
+        pending.push_handshake(refused(2..=2), SessionWork::Open.ticket(1, 0), waiter);
         assert_eq!(pending.discard_all(), [waiter]);
         assert_eq!((pending.bytes(), pending.has_new()), (0, false));
     }

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::disk::DiskFile;
 
-/// Bytes between two syncs, unless the syncs are too slow for the rate. They take 2 ms at 125 MB/s.
-const PIECE_BYTES: u64 = 256 << 10;
+/// Bytes between two syncs, unless the syncs are too slow for the rate. They take 1 ms at 125 MB/s.
+const PIECE_BYTES: u64 = 128 << 10;
 const MIN_BYTES_PER_SECOND: u64 = 12_000_000;
 /// The rate rises by the bytes written so far, divided by this. A file of 1 GB then takes 40 s, and one of 10 GB 100 s.
 const RAMP_SECONDS: u64 = 30;
@@ -17,7 +17,8 @@ const RAMP_SECONDS: u64 = 30;
 const BYTES_PER_LOG_BYTE: u64 = 3;
 /// Nothing is paced once the log has not grown for this long.
 const IDLE_TIME: Duration = Duration::from_millis(500);
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The first and the longest sleep before a piece. Beside a fast log, several pieces would become due in a long one.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_micros(300), Duration::from_millis(2));
 
 /// Connects a log with the background writers that it paces.
 #[derive(Debug, Default)]
@@ -60,12 +61,14 @@ impl Pieces {
         let Some(bucket) = &mut self.bucket else { return file.sync_data() };
         bucket.begin_sync(Instant::now());
         file.sync_data()?;
+        let mut interval = POLL_INTERVALS.0;
         while !is_cancelled() {
             if let Some(bytes) = bucket.take(self.max_bytes, Instant::now()) {
                 self.next_bytes = bytes;
                 break;
             }
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(interval);
+            interval = (2 * interval).min(POLL_INTERVALS.1);
         }
         Ok(())
     }

@@ -1408,8 +1408,10 @@ impl Core {
     pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
         self.replicator.set_out_of_space(is_full);
         let is_backlog_full = self.backlog_pressure.is_present();
+        // The pressure outlasts its cause by a few ticks, in which draining may continue but must not begin.
         let is_draining =
-            self.disk_space.update(is_full, is_backlog_full, &self.peers, &mut self.effects, now);
+            self.disk_space.update(is_full, is_backlog_full, &self.peers, &mut self.effects, now)
+                && (self.lease.is_out_of_space() || self.replicator.is_backlog_full());
         self.lease.set_out_of_space(is_draining).then_some(is_draining)
     }
 

@@ -24,6 +24,18 @@ impl World {
 }
 
 #[test]
+fn a_server_does_not_begin_to_drain_after_it_has_space_again() {
+    let mut world = World::led_by_first(3);
+    world.stuck.insert(2);
+    world.ask_session(3);
+    world.pass_full(Millis(1_950), &[2]);
+    world.stuck.remove(&2);
+    world.pass_full(Millis(150), &[]);
+    assert!(world.core(2).backlog_pressure.is_present());
+    assert_eq!(world.serving(), [true; 3]);
+}
+
+#[test]
 fn a_full_server_drains_while_a_quorum_has_space() {
     for full in 1..=3 {
         let mut world = World::led_by_first(3);

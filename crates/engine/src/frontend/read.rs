@@ -41,6 +41,14 @@ use source::watch_modes;
 
 const UNDECODABLE: Stop = Stop::Refuse(ErrorCode::MarshallingError);
 
+/// The outcome of the first step of a read.
+enum Attempt {
+    /// The reply is in the output, or a single read has this error.
+    Done(Result<(), ErrorCode>),
+    /// The output is unchanged.
+    Long { may_be_cached: bool },
+}
+
 impl Frontend {
     /// Decides whether the read that is next in order may be served now. Returns the pin of its connection's replay, if it must be
     /// served from that. Like a pipelined read, it then needs no barrier.
@@ -119,23 +127,52 @@ impl Frontend {
         if let Some(read) = watching {
             self.check_watch(cx, read.path())?;
         }
-        let Some(result) =
-            self.reply_at_once(cx, request, ReplyForm::Single, Some(&query), ReadCursor::default())
-        else {
-            let outline = Outline::of_query(request.operation, &query, &self.settings);
-            return Err(Stop::LongReply(Box::new(outline)));
-        };
-        let (result, shared) = (result.map(drop), result.unwrap_or(0));
+        let result =
+            match self.reply_at_once(cx, request, ReplyForm::Single, Some(&query), ReadCursor::default()) {
+                Attempt::Done(result) => result,
+                Attempt::Long { may_be_cached } => {
+                    return self.read_large(cx, request, &query, may_be_cached);
+                }
+            };
         // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
         if result == Err(ErrorCode::NoNode) && is_record_read(request.operation, query.path()) {
             return self.serve_record(cx, request);
         }
-        if let Some((read, modes)) = watching.and_then(|read| Some((read, watch_modes(read, result)?))) {
-            self.watch(cx.id, read.path(), modes);
-        }
+        self.set_watch(cx.id, watching, result);
         self.after_read(cx, query.as_read(), result);
-        self.answer_read(cx, request, result, shared);
+        self.answer_read(cx, request, result);
         Ok(())
+    }
+
+    /// Serves a single read that did not finish in its first step, if its list is cached.
+    #[cold]
+    fn read_large(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        query: &Query<'_>,
+        may_be_cached: bool,
+    ) -> Result<(), Stop> {
+        let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
+        let source = Source::new(cx, &self.settings, &connection.auth, request, ReplyForm::Single);
+        let may_share = connection.can_share_output() && connection.output.reserved() == 0;
+        let output = (&mut connection.output, may_share);
+        if may_be_cached
+            && let Some(length) =
+                ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
+        {
+            self.set_watch(cx.id, query.as_read().filter(|read| read.wants_watch()), Ok(()));
+            self.record_reply(cx, request, length);
+            return Ok(());
+        }
+        Err(Stop::LongReply(Box::new(Outline::of_query(request.operation, query, &self.settings))))
+    }
+
+    #[inline(always)]
+    fn set_watch(&mut self, id: ConnId, watching: Option<&Read<'_>>, result: Result<(), ErrorCode>) {
+        if let Some((read, modes)) = watching.and_then(|read| Some((read, watch_modes(read, result)?))) {
+            self.watch(id, read.path(), modes);
+        }
     }
 
     fn read_many(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
@@ -153,11 +190,13 @@ impl Frontend {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
         self.require_settled(cx, || is_settled(request, self.settings.limits, cx.state))?;
-        let Some(result) = self.reply_at_once(cx, request, outline.form, None, ReadCursor::default()) else {
+        let Attempt::Done(result) =
+            self.reply_at_once(cx, request, outline.form, None, ReadCursor::default())
+        else {
             return Err(Stop::LongReply(Box::new(outline)));
         };
         self.set_read_watches(cx, request, &outline);
-        self.answer_read(cx, request, result.map(drop), 0);
+        self.answer_read(cx, request, result);
         Ok(())
     }
 
@@ -180,7 +219,8 @@ impl Frontend {
         match &decoded {
             Request::GetEphemerals { .. } => {
                 let cursor = ReadCursor::new(request, self.connections[id].session, self.settings.limits);
-                if self.reply_at_once(cx, request, ReplyForm::Single, None, cursor).is_none() {
+                if let Attempt::Long { .. } = self.reply_at_once(cx, request, ReplyForm::Single, None, cursor)
+                {
                     return Err(Stop::LongReply(Box::new(Outline::new(request.operation, &self.settings))));
                 }
             }
@@ -202,7 +242,7 @@ impl Frontend {
             }
             _ => result = self.change_watches(cx, &decoded),
         }
-        self.answer_read(cx, request, result, 0);
+        self.answer_read(cx, request, result);
         Ok(())
     }
 
@@ -217,8 +257,7 @@ impl Frontend {
         if is_settled { Ok(()) } else { Err(Stop::Wait(Wait::Command)) }
     }
 
-    /// Appends the reply to the output, or returns the error of a single read. `query` is that read, decoded. Returns `None` if the
-    /// reply must be a long one, and otherwise the number of its shared bytes that the output's length omits.
+    /// Appends the reply to the output, if it takes only one step. `query` is a single read, decoded.
     #[inline(always)]
     fn reply_at_once(
         &mut self,
@@ -227,37 +266,33 @@ impl Frontend {
         form: ReplyForm,
         query: Option<&Query<'_>>,
         mut cursor: ReadCursor,
-    ) -> Option<Result<usize, ErrorCode>> {
+    ) -> Attempt {
         let is_short = || matches!(query, Some(Query::Read(Read::Exists { .. }) | Query::Descendants(_)));
         // A read from a pin finds the output full only if the estimates were wrong, or if other connections have filled it since.
         if cx.pin.is_some() && !is_short() && !self.can_reply_at_once(cx.id) {
-            return None;
+            return Attempt::Long { may_be_cached: false };
         }
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let result =
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
-        if result == Ok(false) && query.is_some() && cursor.may_be_cached() {
-            let may_share = connection.can_share_output() && connection.output.reserved() == 0;
-            let (before, output) = (connection.output.len(), (&mut connection.output, may_share));
-            let length = ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)?;
-            return Some(Ok(length - (connection.output.len() - before)));
-        }
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             self.note_denied(cx.id, request, cursor.denied, cx.now);
         }
-        if result == Ok(false) { None } else { Some(result.map(|_| 0)) }
+        match result {
+            Ok(false) => Attempt::Long { may_be_cached: cursor.may_be_cached() },
+            _ => Attempt::Done(result.map(drop)),
+        }
     }
 
-    /// Completes a read whose reply is in the output, or whose error is not yet. The output's length omits `shared` bytes of the reply.
+    /// Completes a read whose reply is in the output, or whose error is not yet.
     #[inline(always)]
     pub(super) fn answer_read(
         &mut self,
         cx: &RequestContext<'_>,
         request: &ClientRequest<'_>,
         result: Result<(), ErrorCode>,
-        shared: usize,
     ) {
         if let Err(error) = result {
             self.connections[cx.id].reply_error(ErrorBody::None, cx.xid, cx.view.zxid(), error);
@@ -265,8 +300,14 @@ impl Frontend {
                 self.note_denied(cx.id, request, None, cx.now);
             }
         }
-        let (connection, op) = (&mut self.connections[cx.id], request.operation.nearest());
-        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output()) + shared;
+        let connection = &self.connections[cx.id];
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
+        self.record_reply(cx, request, bytes);
+    }
+
+    #[inline(always)]
+    fn record_reply(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>, bytes: usize) {
+        let op = request.operation.nearest();
         if bytes > LARGE_REPLY_BYTES {
             self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
         }

@@ -271,7 +271,7 @@ impl Frontend {
             _ => {}
         }
         let result = self.read_records(*cx, &decoded, target);
-        self.answer_read(cx, request, result, 0);
+        self.answer_read(cx, request, result);
         Ok(())
     }
 

@@ -68,7 +68,7 @@ use crate::{BetweenSteps, Lease};
 use agreement::Agreement;
 use clock::LogClock;
 use committed::CommittedEntries;
-use disk_space::DiskSpace;
+use disk_space::{Backlog, DiskSpace};
 use durability::{AppliedZxids, BacklogPressure, PendingRounds};
 use edited_lines::EditedLines;
 use effects::Effects;
@@ -1407,11 +1407,11 @@ impl Core {
     /// Returns the new draining state if it has changed.
     pub fn update_disk_space(&mut self, is_full: bool, now: MonoTime) -> Option<bool> {
         self.replicator.set_out_of_space(is_full);
-        let is_backlog_full = self.backlog_pressure.is_present();
-        // The pressure outlasts its cause by a few ticks, in which draining may continue but must not begin.
-        let is_draining =
-            self.disk_space.update(is_full, is_backlog_full, &self.peers, &mut self.effects, now)
-                && (self.lease.is_out_of_space() || self.replicator.is_backlog_full());
+        let backlog = Backlog {
+            is_full: self.replicator.is_backlog_full(),
+            has_pressure: self.backlog_pressure.is_present(),
+        };
+        let is_draining = self.disk_space.update(is_full, backlog, &self.peers, &mut self.effects, now);
         self.lease.set_out_of_space(is_draining).then_some(is_draining)
     }
 

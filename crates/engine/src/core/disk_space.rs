@@ -31,6 +31,14 @@ pub enum SpaceElsewhere {
     Confirmed,
 }
 
+/// The state of the entries that wait for the disk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    pub(super) is_full: bool,
+    /// The pressure outlasts a full backlog by a few ticks, in which draining may continue but must not begin.
+    pub(super) has_pressure: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct DiskSpace {
     elsewhere: SpaceElsewhere,
@@ -38,6 +46,7 @@ pub(super) struct DiskSpace {
     /// Time since which this server has been full while a quorum had space.
     full_alone_since: Option<MonoTime>,
     full_voter_in_quorum: Option<NodeId>,
+    is_draining: bool,
 }
 
 impl DiskSpace {
@@ -49,7 +58,7 @@ impl DiskSpace {
     pub(super) fn update(
         &mut self,
         is_full: bool,
-        is_backlog_full: bool,
+        backlog: Backlog,
         peers: &Peers,
         effects: &mut Effects,
         now: MonoTime,
@@ -57,7 +66,7 @@ impl DiskSpace {
         if self.shortage.should_report(is_full, now) {
             effects.broadcast(peers.up_with(DISK_REPORT_VERSION), &PeerFrame::Disk { is_full });
         }
-        let (voters, is_blocked) = (peers.voters(), is_full || is_backlog_full);
+        let (voters, is_blocked) = (peers.voters(), is_full || backlog.has_pressure);
         let is_reported = |node: NodeId| self.shortage.is_reported_by(node, now);
         let has_quorum = |oldest_version: u16, has_own_space: bool| {
             let has_space = |node| peers.is_up_with(node, oldest_version) && !is_reported(node);
@@ -76,7 +85,9 @@ impl DiskSpace {
             _ if has_space_elsewhere => SpaceElsewhere::Presumed,
             _ => SpaceElsewhere::No,
         };
-        self.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS)
+        let is_due = self.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS);
+        self.is_draining = is_due && (self.is_draining || backlog.is_full);
+        self.is_draining
     }
 
     pub(super) fn elsewhere(&self) -> SpaceElsewhere {

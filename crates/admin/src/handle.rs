@@ -1,6 +1,6 @@
 //! A handle to the running server, with the queries behind the four-letter words and the admin HTTP interface.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::atomic::AtomicI64;
@@ -217,19 +217,20 @@ impl ServerHandle {
         facts
     }
 
-    /// Returns the addresses of the clients that use TLS.
-    pub(crate) fn encrypted_peers(&self) -> BTreeSet<SocketAddr> {
-        self.query_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
-    }
-
     /// Returns the newest readable snapshot, if any.
     pub(crate) fn newest_snapshot(&self) -> Option<SnapshotInfo> {
         self.snapshots.list().ok()?.into_iter().flatten().next()
     }
 
     pub(crate) fn connections(&self) -> Vec<ConnectionReport> {
+        self.connections_with_encryption().map(|(report, _)| report).collect()
+    }
+
+    /// Also returns whether each connection uses TLS.
+    pub(crate) fn connections_with_encryption(&self) -> impl Iterator<Item = (ConnectionReport, bool)> {
         let (now, wall_ms) = (clock::now(), clock::wall_ms());
-        self.connection_facts(now).iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
+        let all = self.connection_facts(now).into_iter();
+        all.map(move |facts| (connection_report(&facts, now, wall_ms), facts.is_encrypted))
     }
 
     pub(crate) fn digests(&self) -> Vec<DigestReport> {

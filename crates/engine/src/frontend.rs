@@ -326,6 +326,11 @@ impl Frontend {
         id
     }
 
+    /// Records that a connection uses TLS, for its [statistics](ConnectionInfo).
+    pub fn mark_encrypted(&mut self, id: ConnId) {
+        self.connections[id].is_encrypted = true;
+    }
+
     /// Adds the identities from a client's TLS certificate. Returns `false` if they exceed the size limit for
     /// identities.
     pub fn identify(&mut self, id: ConnId, identities: Vec<AuthId>) -> bool {

@@ -137,8 +137,6 @@ pub enum WorkerMessage {
     WatchedMost(u32, usize, SyncSender<WatchedPaths>),
     /// Report the request statistics by path.
     Paths(SyncSender<Vec<PathStats>>),
-    /// List the addresses of TLS clients.
-    Encrypted(SyncSender<Vec<SocketAddr>>),
     /// Close the connections whose certificate is revoked.
     CloseRevoked,
     /// Reset the connections' counters (`crst`).

@@ -160,6 +160,7 @@ pub(super) struct Connection {
     pub(super) last_write_zxid: Zxid,
     /// Whether every read reflects all writes that were committed before it arrived.
     pub(super) is_linearizable: bool,
+    pub(super) is_encrypted: bool,
     /// Whether the client has requested that the outcomes of its writes be retained (5d).
     pub(super) retains_outcomes: bool,
     /// Set if the connection gets progress notices.
@@ -208,6 +209,7 @@ impl Connection {
             #[cfg(debug_assertions)]
             last_write_zxid: Zxid::ZERO,
             is_linearizable: false,
+            is_encrypted: false,
             retains_outcomes: false,
             resumable: None,
             proxy: ProxyPeer::default(),

@@ -275,6 +275,8 @@ pub struct ConnectionInfo {
     pub reading: bool,
     /// Whether the connection has unsent output.
     pub writing: bool,
+    /// Whether the client uses TLS.
+    pub is_encrypted: bool,
 }
 
 impl super::Connection {
@@ -300,6 +302,7 @@ impl super::Connection {
             max_latency_ms: stats.max_latency_ms,
             reading: self.flow.paused().is_none() && !matches!(self.phase, super::Phase::Text),
             writing: self.output.len() > 0,
+            is_encrypted: self.is_encrypted,
         }
     }
 }

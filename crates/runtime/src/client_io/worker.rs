@@ -392,9 +392,6 @@ impl Worker {
                 Ok(WorkerMessage::Paths(reply)) => {
                     let _ = reply.send(self.frontend.path_stats(now));
                 }
-                Ok(WorkerMessage::Encrypted(reply)) => {
-                    let _ = reply.send(self.encrypted_peers());
-                }
                 Ok(WorkerMessage::ResetConnections(reply)) => {
                     self.frontend.reset_connection_stats();
                     let _ = reply.send(());

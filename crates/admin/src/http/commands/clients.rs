@@ -58,13 +58,12 @@ pub(super) struct Connections {
 
 impl Connections {
     pub(super) fn of(server: &ServerHandle, detail: Detail) -> Connections {
-        // Clients connect and disconnect during the scan.
-        let (mut encrypted, connections) = (server.encrypted_peers(), server.connections());
-        encrypted.append(&mut server.encrypted_peers());
-        let (secure, plain): (Vec<_>, Vec<_>) =
-            connections.into_iter().partition(|connection| encrypted.contains(&connection.peer));
-        let all = |some: Vec<ConnectionReport>| some.iter().map(|one| Connection::new(one, detail)).collect();
-        Connections { connections: all(plain), secure_connections: all(secure) }
+        let (mut connections, mut secure_connections) = (Vec::new(), Vec::new());
+        for (report, is_encrypted) in server.connections_with_encryption() {
+            let list = if is_encrypted { &mut secure_connections } else { &mut connections };
+            list.push(Connection::new(&report, detail));
+        }
+        Connections { connections, secure_connections }
     }
 }
 

@@ -1,7 +1,5 @@
 //! The worker's handling of TLS connections, which adds a record layer between socket and frontend.
 
-use std::net::SocketAddr;
-
 use ostler_engine::{ConnId, ConnectionEnd};
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::MonoTime;
@@ -23,6 +21,7 @@ impl Worker {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         let (has_unsent, has_ended) = (encryption.has_unsent(), encryption.has_peer_closed());
         (socket.encryption, socket.certificate) = (Some(Box::new(encryption)), certificate);
+        self.frontend.mark_encrypted(id);
         if !early.is_empty() {
             socket.reads.note(now, self.iteration);
             self.frontend.receive(id, &early, now);
@@ -45,12 +44,6 @@ impl Worker {
                 self.frontend.revoke(ConnId(slot), "the certificate has been revoked");
             }
         }
-    }
-
-    /// Returns the addresses of the TLS clients.
-    pub(super) fn encrypted_peers(&self) -> Vec<SocketAddr> {
-        let encrypted = self.sockets.iter().flatten().filter(|socket| socket.encryption.is_some());
-        encrypted.map(|socket| socket.peer).collect()
     }
 
     pub(super) fn read_encrypted(

@@ -159,17 +159,18 @@ fn a_request_that_is_read_after_a_pause_arrives_after_it() {
 }
 
 #[test]
-fn lists_tls_clients_and_resets_connection_counters() {
+fn lists_connections_and_resets_their_counters() {
     let mut fixture = Fixture::new();
     let ((mut secure, client), peer) = (encrypted(|_| {}), SocketAddr::from(([127, 0, 0, 1], 8)));
     secure.peer = peer;
     let _clients = [fixture.with_session(arrival()), fixture.admit((secure, client))];
-    let ((tell, peers), (reply, replies)) = (sync_channel(1), sync_channel(2));
-    fixture.handle.send(WorkerMessage::Encrypted(tell));
+    let (now, (reply, replies)) = (fixture.now, sync_channel(2));
+    let page = fixture.handle.run_step(move |frontend| frontend.connection_page(ConnId(0), 2, now).0);
     fixture.handle.send(WorkerMessage::ResetConnections(reply.clone()));
     fixture.handle.send(WorkerMessage::Pulse(reply));
     fixture.iterate();
-    assert_eq!((peers.try_recv(), replies.try_iter().count()), (Ok(vec![peer]), 2));
+    let listed = Vec::from_iter(page.try_recv().unwrap().iter().map(|it| (it.peer == peer, it.is_encrypted)));
+    assert_eq!((listed, replies.try_iter().count()), (vec![(false, false), (true, true)], 2));
     assert_eq!(fixture.worker.frontend.connection_info(fixture.now)[0].received, 0);
 }
 
@@ -222,7 +223,7 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replaye
 }
 
 #[test]
-fn it_describes_its_connections_watches_and_paths() {
+fn it_describes_its_watches_and_paths() {
     fn ask<T>(fixture: &mut Fixture, message: impl FnOnce(SyncSender<T>) -> WorkerMessage) -> T {
         let (reply, replies) = sync_channel(1);
         fixture.handle.send(message(reply));

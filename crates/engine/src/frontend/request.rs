@@ -76,11 +76,8 @@ pub(super) enum Stop {
     LongReply(Box<Outline>),
     /// The server provides the reply.
     Snapshot(SnapshotRead),
-    /// The server provides the list of its connected clients.
-    Connections,
-    /// The server's HTTP API provides the reply. The box keeps this type small.
-    #[expect(clippy::box_collection)]
-    Api(Box<String>),
+    /// The server provides the reply, as the result of this effect. The box keeps this type small.
+    Delegate(Box<super::Effect>),
 }
 
 /// The request that is being served, and the state that it is served from.

@@ -212,8 +212,7 @@ impl Frontend {
         let wait = match stop {
             Stop::LongReply(outline) => return self.begin_long_reply(cx, request, *outline),
             Stop::Snapshot(read) => return self.fetch_snapshot(id, &request, read),
-            Stop::Connections => return self.list_connections(id, &request, cx.now),
-            Stop::Api(form) => return self.call_api(id, &request, *form),
+            Stop::Delegate(effect) => return self.delegate(id, &request, *effect),
             Stop::NeedsState => unreachable!("the attempt had the state"),
             Stop::Wait(wait) => wait,
             Stop::Refuse(error) if self.may_delay(cx, error) => {

@@ -7,7 +7,6 @@ pub(in crate::frontend) mod snapshots;
 
 use ostler_recorder::{ChangeQueryError, Part, Recorder, SearchDepth, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
-use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::replay::ReplayStep;
@@ -261,11 +260,16 @@ impl Frontend {
                 return Err(Stop::Snapshot(read));
             }
             VirtualZnode::Connections if is_get && self.may_read_records(cx.id) => {
-                return Err(Stop::Connections);
+                let (lease, admission) = (&self.settings.lease, &self.settings.admission);
+                let is_healthy =
+                    lease.holds_for_all(cx.now) && admission.writes_allowed() && admission.growth_allowed();
+                let connection = self.connections[cx.id].token;
+                return Err(Stop::Delegate(Box::new(Effect::Connections { connection, is_healthy })));
             }
             VirtualZnode::Api if self.may_read_records(cx.id) => {
                 if let Request::GetData { path, watch: false } = &decoded {
-                    return Err(Stop::Api(Box::new(path[ROOT.len() + API.len() + 2..].into())));
+                    let form = path[ROOT.len() + API.len() + 2..].into();
+                    return Err(Stop::Delegate(Box::new(self.api_call(cx.id, form))));
                 }
             }
             _ => {}
@@ -273,19 +277,6 @@ impl Frontend {
         let result = self.read_records(*cx, &decoded, target);
         self.answer_read(cx, request, result);
         Ok(())
-    }
-
-    /// Leaves the scan of all connections to the server. The connection's later requests wait behind this one.
-    pub(in crate::frontend) fn list_connections(
-        &mut self,
-        id: ConnId,
-        request: &ClientRequest<'_>,
-        now: MonoTime,
-    ) {
-        self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
-        let (lease, admission) = (&self.settings.lease, &self.settings.admission);
-        let is_healthy = lease.holds_for_all(now) && admission.writes_allowed() && admission.growth_allowed();
-        self.effects.push(Effect::Connections { connection: self.connections[id].token, is_healthy });
     }
 
     /// Appends the complete reply to the output, or nothing on error.

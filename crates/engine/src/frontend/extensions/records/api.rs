@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use ostler_types::AuthId;
 
-use crate::frontend::request::ClientRequest;
-use crate::frontend::request::request_queue::Wait;
 use crate::frontend::{Effect, Frontend};
 use crate::{ConnId, ConnToken};
 
@@ -19,10 +17,8 @@ pub struct ApiRequest {
 }
 
 impl Frontend {
-    /// The connection's later requests wait behind this one.
-    pub(in crate::frontend) fn call_api(&mut self, id: ConnId, request: &ClientRequest<'_>, form: String) {
-        self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
+    pub(super) fn api_call(&self, id: ConnId, form: String) -> Effect {
         let (connection, identities) = (self.connections[id].token, self.connections[id].auth.clone());
-        self.effects.push(Effect::Api(Box::new(ApiRequest { connection, form, identities })));
+        Effect::Api(Box::new(ApiRequest { connection, form, identities }))
     }
 }

@@ -60,7 +60,7 @@ impl SnapshotRead {
 }
 
 impl Frontend {
-    /// Requests a snapshot read from the server. The connection's later requests wait behind it.
+    /// Requests a snapshot read from the server.
     pub(in crate::frontend) fn fetch_snapshot(
         &mut self,
         id: ConnId,
@@ -70,8 +70,13 @@ impl Frontend {
         if read == SnapshotRead::New {
             self.audit_snapshot(id);
         }
+        self.delegate(id, request, Effect::Snapshot(self.connections[id].token, read));
+    }
+
+    /// Leaves the reply to the server. The connection's later requests wait behind this one.
+    pub(in crate::frontend) fn delegate(&mut self, id: ConnId, request: &ClientRequest<'_>, effect: Effect) {
         self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
-        self.effects.push(Effect::Snapshot(self.connections[id].token, read));
+        self.effects.push(effect);
     }
 
     /// Delivers the result of an [`Effect::Snapshot`], an [`Effect::Api`] or an [`Effect::Connections`].

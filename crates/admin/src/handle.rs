@@ -311,29 +311,28 @@ impl ServerHandle {
     }
 
     pub(crate) fn ephemeral_owners(&self) -> Result<Vec<SessionId>, Stopping> {
-        self.collect_in_steps(|state, first, owners| {
-            let mut rest = state.ephemeral_owners_from(first);
-            owners.extend(rest.by_ref().take(SESSIONS_PER_STEP));
-            rest.next()
+        self.collect_in_steps(|state, first| {
+            Box::new(state.ephemeral_owners_from(first).map(|owner| (owner, owner)))
         })
     }
 
-    fn collect_sessions<T>(&self, select: impl Fn(SessionId, &Session) -> T) -> Result<Vec<T>, Stopping> {
-        self.collect_in_steps(|state, first, selected| {
-            let mut rest = state.sessions_from(first);
-            selected.extend(rest.by_ref().take(SESSIONS_PER_STEP).map(|(session, row)| select(session, row)));
-            rest.next().map(|(session, _)| session)
+    fn collect_sessions<T: 'static>(&self, select: fn(SessionId, &Session) -> T) -> Result<Vec<T>, Stopping> {
+        self.collect_in_steps(|state, first| {
+            Box::new(state.sessions_from(first).map(move |(session, row)| (session, select(session, row))))
         })
     }
 
-    /// Releases the state's lock after each step, which returns the session at which the next one starts.
+    /// Releases the state's lock after each step. `scan` starts at the given session.
     fn collect_in_steps<T>(
         &self,
-        step: impl Fn(&State, SessionId, &mut Vec<T>) -> Option<SessionId>,
+        scan: impl Fn(&State, SessionId) -> Box<dyn Iterator<Item = (SessionId, T)> + '_>,
     ) -> Result<Vec<T>, Stopping> {
         let (mut collected, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
         while let Some(first) = next {
-            next = step(&*self.state.read()?, first, &mut collected);
+            let state = self.state.read()?;
+            let mut rest = scan(&state, first);
+            collected.extend(rest.by_ref().take(SESSIONS_PER_STEP).map(|(_, item)| item));
+            next = rest.next().map(|(session, _)| session);
         }
         Ok(collected)
     }

@@ -135,7 +135,7 @@ impl Tree {
 
     /// Sessions that own ephemerals, in the order of their ids.
     pub(crate) fn ephemeral_owners(&self) -> impl Iterator<Item = SessionId> {
-        self.ephemerals.keys().copied()
+        self.ephemeral_owners_from(SessionId(i64::MIN))
     }
 
     pub(crate) fn ephemeral_owners_from(&self, first: SessionId) -> impl Iterator<Item = SessionId> {

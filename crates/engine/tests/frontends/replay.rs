@@ -1,7 +1,7 @@
 //! Replays and progress notices for clients that connect directly (docs/reference/protocol.md, "Replay").
 
 use ostler_engine::{ConnectionEnd, Publication, Published};
-use ostler_tree::{AclEntry as TreeAclEntry, Command, HistoryLimits, Operation, incremental_apply};
+use ostler_tree::{AclEntry as TreeAclEntry, Command, HistoryLimits, Operation, Tenant, incremental_apply};
 use ostler_types::time::Millis;
 use ostler_types::{AddWatchMode, ErrorCode, NodeKind, Perms, Sequence, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::multi::WriteOp;
@@ -10,6 +10,7 @@ use ostler_wire::replay::ReplayStep::{self, End, From, Progress};
 use ostler_wire::{AclEntry, ConnectRequest, Create, CreateForm, Request, SetWatches};
 
 use crate::blocked_reads::Between;
+use crate::tenants;
 use crate::world::{Frame, Peer, World, code, create, delete, get, set};
 
 const TIMEOUT_MS: i32 = 40_000;
@@ -366,12 +367,7 @@ fn notices_keep_an_idle_connection_with_watches_within_the_history() {
     assert_eq!(world.frames(idle), []);
 }
 
-#[test]
-fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
-    let (mut world, writer) = world();
-    for number in 0..400 {
-        world.must(writer, &create(&format!("/a/{number:01000}"), 0));
-    }
+fn connect_as_proxy(world: &mut World) -> Peer {
     let (peer, mut handshake) = (world.open(1), Vec::new());
     let (last_zxid_seen, session, password) = (Zxid::ZERO, SessionId::NONE, Some(&[0; 16][..]));
     ConnectRequest {
@@ -387,7 +383,16 @@ fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
     world.send(peer, &handshake);
     world.settle();
     world.handshake_answer(peer).unwrap();
+    peer
+}
 
+#[test]
+fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
+    let (mut world, writer) = world();
+    for number in 0..400 {
+        world.must(writer, &create(&format!("/a/{number:01000}"), 0));
+    }
+    let peer = connect_as_proxy(&mut world);
     let position = world.position();
     world.call(peer, after_read(Xid(2048)).0, &set("/a", b"x"));
     for replay in [From(position), ReplayStep::Before(world.position())] {
@@ -397,4 +402,22 @@ fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
         shown(&world.call(peer, 4096, &Request::GetChildren { path: "/a".into(), watch: true })),
         ["#4096"]
     );
+}
+
+#[test]
+fn a_read_that_a_limit_refuses_keeps_its_place_in_a_replay() {
+    let mut world = tenants::world();
+    tenants::add(&mut world, Tenant { max_sessions: Some(1), ..tenants::tenant() });
+    let admitted = world.connect(0, TIMEOUT_MS).peer;
+    world.must(admitted, &get("/a", false));
+
+    let peer = connect_as_proxy(&mut world);
+    let position = world.position();
+    world.call(peer, after_read(Xid(2048)).0, &set("/b", b"x"));
+    for replay in [From(position), ReplayStep::Before(world.position())] {
+        assert_eq!(shown(&world.call(peer, PROXY_XID.0, &step(replay))), ["#-17"]);
+    }
+    let reply =
+        world.call(peer, 4096, &get("/a", false)).into_iter().find(|frame| frame.xid == 4096).unwrap();
+    assert_eq!((reply.err, reply.zxid), (code(ErrorCode::QuotaExceeded), position.0));
 }

@@ -110,7 +110,7 @@ impl Frontend {
             self.charge_refusal(id, now);
             self.defer(id, request.refused(error));
         } else {
-            self.answer_refused(&RequestContext::new(id, request, state, now), request, error);
+            self.answer_untried(&RequestContext::new(id, request, state, now), request, error);
         }
     }
 
@@ -175,7 +175,7 @@ impl Frontend {
     #[inline(always)]
     fn serve(&mut self, cx: &RequestContext<'_>, request: ClientRequest<'_>) {
         let outcome = match (request.progress, request.operation.kind()) {
-            (Progress::Refused(error), _) => return self.answer_refused(cx, &request, error),
+            (Progress::Refused(error), _) => return self.answer_untried(cx, &request, error),
             (_, Kind::Ping) => return self.answer_ping(cx),
             (_, Kind::Write) => self.submit_write(cx.id, &request, Some(cx.state), cx.now),
             (_, Kind::Close) => self.serve_close(cx, &request),
@@ -236,7 +236,7 @@ impl Frontend {
                     self.note_denied(id, &request, None, cx.now);
                 }
                 if is_next {
-                    return self.answer_refused(cx, &request, error);
+                    return self.answer_refused(cx, &request, error, cx.view.zxid());
                 }
                 self.charge_refusal(id, cx.now);
                 request = request.refused(error);
@@ -289,7 +289,19 @@ impl Frontend {
         }
     }
 
-    fn answer_refused(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>, error: ErrorCode) {
+    /// Sends a refusal that was decided before the request's turn. It shows no state, so it can keep its place in a replay.
+    fn answer_untried(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>, error: ErrorCode) {
+        let zxid = self.connections[cx.id].replayed_read_zxid().unwrap_or_else(|| cx.view.zxid());
+        self.answer_refused(cx, request, error, zxid);
+    }
+
+    fn answer_refused(
+        &mut self,
+        cx: &RequestContext<'_>,
+        request: &ClientRequest<'_>,
+        error: ErrorCode,
+        zxid: Zxid,
+    ) {
         let &RequestContext { id, xid, received, view, now, .. } = cx;
         debug_assert!(
             view.is_pinned() || !self.connections[id].queue().has_writes(),
@@ -297,7 +309,7 @@ impl Frontend {
         );
         let is_unsupported =
             request.operation.kind() == Kind::Unsupported && error == ErrorCode::Unimplemented;
-        let zxid = if is_unsupported { NO_ZXID } else { view.zxid() };
+        let zxid = if is_unsupported { NO_ZXID } else { zxid };
         self.charge_refusal(id, now);
         self.connections[id].reply_error(
             ErrorBody::of(request.operation.nearest(), &request.body),

@@ -72,6 +72,11 @@ impl Connection {
         xid == PROXY_XID && self.is_proxied()
     }
 
+    /// The zxid of replies while reads are served from an earlier state.
+    pub(in crate::frontend) fn replayed_read_zxid(&self) -> Option<Zxid> {
+        self.replay().filter(|replay| replay.reads.is_some()).map(|replay| replay.position)
+    }
+
     pub(super) fn replay(&self) -> Option<&Replay> {
         self.resumable.as_ref()?.replay.as_ref()
     }

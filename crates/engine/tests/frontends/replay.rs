@@ -3,13 +3,14 @@
 use ostler_engine::{ConnectionEnd, Publication, Published};
 use ostler_tree::{AclEntry as TreeAclEntry, Command, HistoryLimits, Operation, Tenant, incremental_apply};
 use ostler_types::time::Millis;
-use ostler_types::{AddWatchMode, ErrorCode, NodeKind, Perms, Sequence, SessionId, WriteId, Xid, Zxid};
+use ostler_types::{AddWatchMode, ErrorCode, NodeKind, Perms, Sequence, WriteId, Xid, Zxid};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::proxy::{Hello, NOTICE_XID, PROXY_XID, after_read};
+use ostler_wire::proxy::{NOTICE_XID, PROXY_XID, after_read};
 use ostler_wire::replay::ReplayStep::{self, End, From, Progress};
-use ostler_wire::{AclEntry, ConnectRequest, Create, CreateForm, Request, SetWatches};
+use ostler_wire::{AclEntry, Create, CreateForm, Request, SetWatches};
 
 use crate::blocked_reads::Between;
+use crate::proxied_records::connect_proxy;
 use crate::tenants;
 use crate::world::{Frame, Peer, World, code, create, delete, get, set};
 
@@ -367,32 +368,13 @@ fn notices_keep_an_idle_connection_with_watches_within_the_history() {
     assert_eq!(world.frames(idle), []);
 }
 
-fn connect_as_proxy(world: &mut World) -> Peer {
-    let (peer, mut handshake) = (world.open(1), Vec::new());
-    let (last_zxid_seen, session, password) = (Zxid::ZERO, SessionId::NONE, Some(&[0; 16][..]));
-    ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen,
-        timeout_ms: TIMEOUT_MS,
-        session,
-        password,
-        read_only: Some(false),
-    }
-    .encode(&mut handshake);
-    Hello::default().append_to(&mut handshake);
-    world.send(peer, &handshake);
-    world.settle();
-    world.handshake_answer(peer).unwrap();
-    peer
-}
-
 #[test]
 fn a_long_read_that_sets_a_watch_is_answered_during_a_replay() {
     let (mut world, writer) = world();
     for number in 0..400 {
         world.must(writer, &create(&format!("/a/{number:01000}"), 0));
     }
-    let peer = connect_as_proxy(&mut world);
+    let peer = connect_proxy(&mut world, None, None).peer;
     let position = world.position();
     world.call(peer, after_read(Xid(2048)).0, &set("/a", b"x"));
     for replay in [From(position), ReplayStep::Before(world.position())] {
@@ -411,7 +393,7 @@ fn a_read_that_a_limit_refuses_keeps_its_place_in_a_replay() {
     let admitted = world.connect(0, TIMEOUT_MS).peer;
     world.must(admitted, &get("/a", false));
 
-    let peer = connect_as_proxy(&mut world);
+    let peer = connect_proxy(&mut world, None, None).peer;
     let position = world.position();
     world.call(peer, after_read(Xid(2048)).0, &set("/b", b"x"));
     for replay in [From(position), ReplayStep::Before(world.position())] {

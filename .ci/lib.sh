@@ -3,6 +3,8 @@
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # For tools and earlier releases, which do not depend on the checkout. compat/lib/toolchain.py has the same directory.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ostler-tests
+# Shortens the build of the tests. Cargo cannot combine it with a wrapper such as sccache.
+if [ -z "${RUSTC_WRAPPER:-}" ]; then export RUSTC_WORKSPACE_WRAPPER=${RUSTC_WORKSPACE_WRAPPER-$PWD/.ci/rustc-wrapper}; fi
 
 # need PROGRAM PACKAGE...: installs the Debian packages if the program is missing.
 need() {

@@ -9,7 +9,7 @@
 //! | other servers | `peers`, `announcements`, `agreement`, `shortage`, `disk_space` |
 //! | elections | `role`, `failover`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
-//! | sessions | `session_reports`, `slow_commits`, `findings` |
+//! | sessions | `session_reports`, `findings` |
 //! | members | `reconfiguration`, `edited_lines`, `expansion`, `feature_level` |
 //! | monitoring, and the input of `placement` | `service`, `disk_lags`, `log_syncs` |
 
@@ -39,7 +39,6 @@ mod service;
 mod session_reports;
 mod settings;
 mod shortage;
-mod slow_commits;
 mod snapshots;
 mod status;
 mod view;
@@ -53,7 +52,7 @@ use ostler_replication::{
 };
 use ostler_tree::{Command, Moment, ServerLines, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
+use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot};
 
 use crate::codec::batch::ends_and_attaches;
 use crate::identity::{Conflict, Conflicts};
@@ -212,19 +211,9 @@ impl Core {
 
     /// Accepts a frontend's commands, handshakes and session activity.
     pub fn receive(&mut self, requests: FrontendRequests, now: MonoTime) {
-        let FrontendRequests {
-            frontend,
-            commands,
-            mut handshakes,
-            touches,
-            heard_through,
-            barrier,
-            installs,
-        } = requests;
+        let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
+            requests;
         self.reports.heard(frontend, touches, heard_through, barrier);
-        if self.proposer.are_commits_slow(now) {
-            slow_commits::chain_resumes(&mut handshakes, &self.replica, &self.replicator, self.applied());
-        }
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
 
@@ -239,11 +228,6 @@ impl Core {
         snapshots::retry_silent_fetchers(&mut self.replicator, &self.peers, now);
         self.log_syncs.observe(&self.replicator, &self.peers);
         self.share_load(now);
-        if let Some(index) = self.proposer.expedite_resumes(&mut self.replicator, now) {
-            let term = self.replicator.term();
-            self.broadcast(peer::RECEIVED_VERSION, &PeerFrame::Received { term, index });
-            self.accept_resumes(term, index);
-        }
         self.peers.forget_added(self.replica.state().read().membership());
         self.observe_expansion(now);
         self.measure_service(now);
@@ -497,7 +481,6 @@ impl Core {
             PeerFrame::Service(frame) => {
                 self.service.handle_report(node, *frame, self.peers.own(), &self.stalls, now)
             }
-            PeerFrame::Received { term, index } => self.accept_resumes(term, index),
             PeerFrame::Findings(all) => self.findings.receive(all, view!(self), now),
             PeerFrame::Disk { is_full } => self.disk_space.record_report(node, is_full, now),
         }
@@ -1127,7 +1110,7 @@ impl Core {
             && let Some(unapplied) = self.replicator.entries(self.applied(), committed)
         {
             let excluded = ends_and_attaches(&unapplied, self.replica.cursor().commands_applied());
-            self.lease.extend(at, excluded.map(|(session, _)| session));
+            self.lease.extend(at, excluded);
         }
     }
 
@@ -1160,16 +1143,6 @@ impl Core {
         if let Some(leader) = self.role.tasks_mut() {
             self.reports.receive(node, server, report, leader, view, &mut self.effects, now);
         }
-    }
-
-    fn accept_resumes(&mut self, term: Term, index: LogIndex) {
-        slow_commits::accept_resumes(
-            term,
-            index,
-            &mut self.replica,
-            &self.replicator,
-            self.committed.applied(),
-        );
     }
 }
 

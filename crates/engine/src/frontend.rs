@@ -607,12 +607,6 @@ impl Frontend {
         Some(self.connections.get(id)?.session)
     }
 
-    /// Returns the generation that a connection has or is about to get.
-    #[cfg(feature = "simulation")]
-    pub fn generation_of(&self, id: ConnId) -> Option<ostler_types::Generation> {
-        Some(self.connections.get(id)?.generation)
-    }
-
     /// Returns the pending changes for which this frontend has not been woken.
     #[cfg(feature = "simulation")]
     pub fn unannounced_changes(&self) -> Vec<Arc<ostler_tree::Change>> {

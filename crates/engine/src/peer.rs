@@ -19,8 +19,6 @@ pub(crate) const BOUNDED_COUNTERS_VERSION: u16 = 10;
 pub(crate) const FULL_GRACE_VERSION: u16 = 10;
 /// First version in which servers report the sessions that they refuse at a tenant's limit.
 pub(crate) const REFUSALS_VERSION: u16 = 10;
-/// First version in which a leader announces the entries that a majority has received.
-pub(crate) const RECEIVED_VERSION: u16 = 9;
 /// First version of the servers that accept a proxy's bound login tickets.
 pub(crate) const BOUND_TICKETS_VERSION: u16 = 9;
 /// First version that supports the feature level [`Settings::PRECISE_AGES`].
@@ -183,7 +181,7 @@ pub enum PeerFrame {
     Waits(Vec<(SessionId, Millis)>),
     /// The paths with many persistent watchers on the sender. Since version 7.
     Watched(Vec<WatchedPath>),
-    /// A measurement of silence, with which leaders of 0.4.0 and 0.5.0 shorten timeouts. It is ignored, and never sent.
+    /// A frame with which 0.4.0 and 0.5.0 shorten timeouts, or 0.5.0 and 0.6.0 answer resumes early. It is ignored, and never sent.
     Obsolete,
     /// The sender was restarted with these edited `server.N` lines. Since version 8.
     EditedLines(ServerLines),
@@ -191,8 +189,6 @@ pub enum PeerFrame {
     Prospective(ServerId),
     /// The sender's measurements of its service. Since version 8.
     Service(Box<ServiceFrame>),
-    /// A majority has the entries of the leader of `term` up to `index`, at least in memory. Since version 9.
-    Received { term: Term, index: LogIndex },
 }
 
 /// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
@@ -342,11 +338,6 @@ impl PeerFrame {
                 out.put_u8(kind::SERVICE);
                 frame.put(&mut out);
             }
-            PeerFrame::Received { term, index } => {
-                out.put_u8(kind::RECEIVED);
-                out.put_u64(term.0);
-                out.put_u64(index.0);
-            }
             PeerFrame::Waits(waits) => {
                 out.put_u8(kind::WAITS);
                 for (session, waited) in waits {
@@ -435,7 +426,7 @@ impl PeerFrame {
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
             }
-            kind::SILENCES | kind::DETACHED => return Ok(PeerFrame::Obsolete),
+            kind::SILENCES | kind::DETACHED | kind::RECEIVED => return Ok(PeerFrame::Obsolete),
             kind::EDITED_LINES => {
                 let mut fields = Fields(&bytes);
                 let lines = fields.lines().ok().filter(|_| fields.0.is_empty());
@@ -447,10 +438,6 @@ impl PeerFrame {
             kind::SERVICE => PeerFrame::Service(Box::new(
                 ServiceFrame::read(&mut bytes).ok_or(FrameError::Malformed("service report"))?,
             )),
-            kind::RECEIVED => PeerFrame::Received {
-                term: Term(bytes.try_get_u64().map_err(cut)?),
-                index: LogIndex(bytes.try_get_u64().map_err(cut)?),
-            },
             kind::USAGE => PeerFrame::Usage(read_all(&mut bytes, UsageReport::read)?),
             kind::REFUSED => PeerFrame::Refused(read_all(&mut bytes, RefusedSession::read)?),
             kind::WATCHED => PeerFrame::Watched(read_all(&mut bytes, WatchedPath::read)?),
@@ -511,7 +498,6 @@ mod tests {
             PeerFrame::Memory { is_short: true },
             PeerFrame::EditedLines([(7.into(), ServerSpec::parse("a:1:2;3").unwrap())].into()),
             PeerFrame::Prospective(4.into()),
-            PeerFrame::Received { term: Term(3), index: LogIndex(9) },
             PeerFrame::Service(Box::new(ServiceFrame {
                 clock: MonoTime(5),
                 echoes: vec![crate::Echo { node: NodeId(2), clock: MonoTime(3), held: Millis(4) }],
@@ -544,8 +530,8 @@ mod tests {
     }
 
     #[test]
-    fn the_measurements_of_earlier_releases_are_accepted() {
-        for kind in [kind::SILENCES, kind::DETACHED] {
+    fn the_obsolete_frames_of_earlier_releases_are_accepted() {
+        for kind in [kind::SILENCES, kind::DETACHED, kind::RECEIVED] {
             let frame = [&[1, kind][..], &[0; 28]].concat();
             assert_eq!(PeerFrame::decode(frame.into()).unwrap(), PeerFrame::Obsolete);
         }

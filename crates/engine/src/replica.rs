@@ -12,7 +12,6 @@ mod leak_check;
 mod outbox;
 pub(crate) mod pending;
 pub(crate) mod restore_subtree;
-mod resumes;
 mod snapshot_interval;
 
 use std::collections::VecDeque;
@@ -836,11 +835,15 @@ impl Replica {
         outcome: Outcome,
         Origin { key, is_ours, waiter, evidence }: Origin<'_>,
         state: &State,
-        leader: Option<&mut Leader>,
+        mut leader: Option<&mut Leader>,
         now: MonoTime,
     ) {
-        if leader.is_some() && matches!(outcome, Outcome::Attached { server, .. } if server != self.slot) {
-            self.remote_resumes += 1;
+        if let Outcome::Attached { session, .. } | Outcome::AttachRefused { session, .. } = outcome
+            && let Some(leader) = &mut leader
+        {
+            leader.expiry.resume_applied(session, now);
+            self.remote_resumes +=
+                u64::from(matches!(outcome, Outcome::Attached { server, .. } if server != self.slot));
         }
         match (outcome, key) {
             (Outcome::Write(verdict), Some(Key::Write(id))) if is_ours => self.reply(id, verdict),

@@ -214,11 +214,6 @@ impl<T> LogSchedule<T> {
         self.queue.has_stream(stream)
     }
 
-    /// Whether a resume is queued or awaits its apply.
-    pub fn has_resumes(&self) -> bool {
-        self.session_cost[SessionWork::Resume.index()] > 0
-    }
-
     /// Appends all queued resumes, whatever the window holds.
     pub fn release_resumes(&mut self, now: MonoTime, mut append: impl FnMut(T) -> u64) {
         let group = SessionWork::Resume.group();

@@ -365,14 +365,6 @@ impl Recorder {
         self.has_assessed.load(Ordering::Relaxed)
     }
 
-    /// Withdraws the finding about a connection if its client came back, by an attach that was answered and then lost.
-    pub fn withdraw_if_resumed(&self, session: SessionId, generation: Generation) {
-        let newest = self.records.lock().histories.get(&session).and_then(|it| Some(it.0.last()?.generation));
-        if newest.is_some_and(|newest| newest > generation.0 as u32) {
-            self.assessed(session, generation, Finding::None, Millis::ZERO);
-        }
-    }
-
     /// Whether this connection is recorded, and has ended.
     pub fn has_closed(&self, session: SessionId, generation: Generation) -> bool {
         self.records.lock().connection(session, generation).is_some_and(|connection| connection.end != 0)

@@ -11,8 +11,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ostler_types::quorum::Quorum;
-use ostler_types::{LogIndex, NodeId};
+use ostler_types::NodeId;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Progress, ProgressState};
 
@@ -199,22 +198,6 @@ impl Replicator {
     fn probe_full_window(&mut self, node: u64) -> bool {
         let progress = self.follower(node);
         progress.state == ProgressState::Replicate && progress.is_paused() && self.send_empty_append(node)
-    }
-
-    /// Asks the followers for receipts of the entries that they have not confirmed. A follower sends none for the entries that arrive
-    /// before its disk has proved slow.
-    ///
-    /// Returns the last entry that a majority of the voters has in its log or its memory, if this node leads.
-    pub fn request_receipts(&mut self) -> Option<LogIndex> {
-        let mut received = vec![self.last_index()];
-        for peer in self.progress().into_iter().filter(|peer| peer.voter) {
-            let progress = self.follower(peer.node.0);
-            if progress.state == ProgressState::Replicate && peer.received.0 + 1 < progress.next_idx {
-                self.send_empty_append(peer.node.0);
-            }
-            received.push(peer.received);
-        }
-        Quorum::reached(&mut received).filter(|_| self.is_leader())
     }
 
     /// Sends an append without entries that follows those sent so far. Returns whether it did.

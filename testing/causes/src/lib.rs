@@ -89,8 +89,6 @@ pub struct Diagnosis {
     connections: BTreeMap<usize, Connection>,
     /// The socket on which each session was last established.
     sockets: BTreeMap<SessionId, usize>,
-    /// The socket of an earlier generation, which counts again if the last attach was answered and then lost (invariant 5e).
-    replaced: BTreeMap<SessionId, usize>,
     interrupted: Vec<Interrupted>,
     deaths: Vec<(usize, Micros)>,
     pauses: Vec<(usize, Micros, Micros)>,
@@ -136,9 +134,7 @@ impl Diagnosis {
         };
         self.connections.insert(socket, connection);
         if let Some(earlier) = self.sockets.insert(session, socket) {
-            let is_older = self.connections.get(&earlier).is_some_and(|it| it.generation < generation);
-            let obsolete = if is_older { self.replaced.insert(session, earlier) } else { Some(earlier) };
-            obsolete.inspect(|socket| _ = self.connections.remove(socket));
+            self.connections.remove(&earlier);
         }
     }
 
@@ -241,8 +237,6 @@ impl Diagnosis {
     /// Determines the true causes of an expiry. There are several if both the client and its server failed.
     pub fn judge(&mut self, session: SessionId, facts: &Circumstances, now: Micros) {
         let connection = self.sockets.remove(&session).and_then(|socket| self.connections.remove(&socket));
-        let replaced = self.replaced.remove(&session).and_then(|socket| self.connections.remove(&socket));
-        let connection = replaced.filter(|it| it.generation == facts.generation).or(connection);
         // The client may never have received a response to its last handshake.
         let last =
             connection.filter(|last| (last.server, last.generation) == (facts.owner, facts.generation));

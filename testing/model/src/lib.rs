@@ -24,7 +24,7 @@
 //! | [`forwarding`] | 5, 6 | a client's writes, two servers, links, leaders |
 //! | [`boot`] | 5b | runs of one server, the sessions they create |
 //! | [`lease`] | 8a to 8d | a client, its server, the leader and its successor, time |
-//! | [`timeout`] | 5e, 8e | a client that pauses and resumes, two servers, slow commits, elections |
+//! | [`timeout`] | 8e | a client that pauses and resumes, two servers, slow commits, elections |
 //! | [`epoch`] | 10a | zxids on two servers, one of which restores a snapshot |
 //!
 //! `Rules` is a struct of switches. `Bounds` limits the number of faults of each kind. `Property` lists the properties

@@ -1,6 +1,6 @@
-//! The session timeout as its client sees it (invariants 5e and 8e).
+//! The session timeout as its client sees it (invariant 8e).
 //!
-//! A client pings, pauses for any time, and resumes on either of two servers. A resume is answered before its commit, and an abandoned
+//! A client pings, pauses for any time, and resumes on either of two servers. A resume is answered after its commit, and an abandoned
 //! one may arrive at any time. An entry takes any time to commit, and an election may lose it. A server learns of commits and elections
 //! only when it reports, and may never report again. Reports take no time; [`lease`](crate::lease) has their delays.
 //!
@@ -26,8 +26,6 @@ pub struct Rules {
     pub move_adds_lease: bool,
     /// A server takes no request a whole timeout after the previous one.
     pub late_request_closes: bool,
-    /// A server closes a connection whose attach has not survived its term.
-    pub lost_attach_closes: bool,
 }
 
 impl Rules {
@@ -37,7 +35,6 @@ impl Rules {
         election_adds_lease: true,
         move_adds_lease: true,
         late_request_closes: true,
-        lost_attach_closes: true,
     };
 }
 
@@ -78,9 +75,9 @@ enum Entry {
 /// The fate of a connection's attach, which its server may not know yet.
 #[derive(Clone, Copy, Hash, PartialEq, Eq)]
 enum Attach {
-    Accepted,
+    /// The client waits for the response, and sent its request this long ago.
+    Waiting(i8),
     Committed,
-    Lost,
     Superseded,
 }
 
@@ -127,6 +124,9 @@ impl State {
         grow(&mut self.answered, TIMEOUT);
         grow(&mut self.other_leases, TIMEOUT);
         grow(&mut self.heard, OLDEST);
+        if let Some((_, Attach::Waiting(age))) = &mut self.connection {
+            grow(age, TIMEOUT);
+        }
         for server in &mut self.servers {
             grow(&mut server.contact, LEASE + 1);
             grow(&mut server.reported, LEASE + TIMEOUT);
@@ -134,13 +134,11 @@ impl State {
         }
     }
 
-    fn report(&mut self, server: usize, rules: Rules) {
+    fn report(&mut self, server: usize) {
         let request = std::mem::take(&mut self.servers[server]).unreported_request;
         self.heard = self.heard.min(request.unwrap_or(OLDEST));
-        self.connection.take_if(|&mut (at, attach)| {
-            let is_lost = attach == Attach::Lost && rules.lost_attach_closes;
-            at == server && (self.is_expired || attach == Attach::Superseded || is_lost)
-        });
+        self.connection
+            .take_if(|&mut (at, attach)| at == server && (self.is_expired || attach == Attach::Superseded));
     }
 
     fn attach(&mut self, server: usize, rules: Rules) {
@@ -149,17 +147,21 @@ impl State {
         }
         (self.owner, self.heard) = (server, 0);
         if let Some((_, attach)) = &mut self.connection {
-            *attach = if *attach == Attach::Accepted { Attach::Committed } else { Attach::Superseded };
+            *attach = match *attach {
+                Attach::Waiting(age) => {
+                    self.answered = self.answered.min(age);
+                    Attach::Committed
+                }
+                _ => Attach::Superseded,
+            };
         }
     }
 
     fn elect(&mut self, rules: Rules) {
         self.uncommitted = None;
-        if let Some((_, attach @ Attach::Accepted)) = &mut self.connection {
-            *attach = Attach::Lost;
-        }
+        self.connection.take_if(|(_, attach)| matches!(attach, Attach::Waiting(_)));
+        self.servers.iter_mut().for_each(|server| server.reported = 0);
         if rules.election_restarts_timeout {
-            self.servers.iter_mut().for_each(|server| server.reported = 0);
             (self.heard, self.other_leases) = (0, if rules.election_adds_lease { -LEASE } else { 0 });
         }
     }
@@ -197,17 +199,17 @@ impl Model for Timeout {
         match action {
             Action::TimePasses => next.pass_time(),
             Action::Ping => match state.connection.filter(|&(server, _)| state.has_lease(server)) {
+                Some((_, Attach::Waiting(_))) => {}
                 Some(_) if state.answered >= TIMEOUT && rules.late_request_closes => next.connection = None,
                 Some((server, _)) => next.answer(server),
                 None => {}
             },
             Action::Resume(server) => {
                 (next.uncommitted, next.connection) =
-                    (Some(Entry::Attach(server)), Some((server, Attach::Accepted)));
-                next.answer(server);
+                    (Some(Entry::Attach(server)), Some((server, Attach::Waiting(0))));
             }
             Action::AbandonedResume(server) => next.uncommitted = Some(Entry::Attach(server)),
-            Action::Report(server) => next.report(server, rules),
+            Action::Report(server) => next.report(server),
             Action::ProposeExpiry => next.uncommitted = Some(Entry::Expiry),
             Action::Commit => match next.uncommitted.take() {
                 Some(Entry::Attach(server)) => next.attach(server, rules),

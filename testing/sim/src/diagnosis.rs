@@ -35,7 +35,7 @@ impl World {
             );
             self.promises.diagnosis.established(
                 place,
-                (response.session, generation.max(self.sockets[socket].generation) as usize),
+                (response.session, generation as usize),
                 timeout,
                 self.now,
             );

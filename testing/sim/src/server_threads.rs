@@ -711,8 +711,6 @@ impl World {
         let is_choked = output.has_unsent();
         worker.frontend.output_progress(id, now);
         let end = worker.frontend.end_of(id);
-        self.sockets[socket].generation =
-            worker.frontend.generation_of(id).map_or(0, |generation| generation.0);
         let closed = if worker.frontend.is_finished(id) {
             worker.sockets.remove(&id.0);
             worker.frontend.remove(id, ConnectionEnd::PeerClosed, now)

@@ -186,16 +186,12 @@ impl BatchBuilder {
     }
 }
 
-/// Returns the commands of `entries` that end or attach a session, each with that session. The first `applied` commands are
-/// skipped, and no other is decoded.
-pub(crate) fn ends_and_attaches(
-    entries: &[LogEntry],
-    applied: u32,
-) -> impl Iterator<Item = (SessionId, &[u8])> {
+/// Returns the sessions that the commands of `entries` end or attach. The first `applied` commands are skipped, and no other is decoded.
+pub(crate) fn ends_and_attaches(entries: &[LogEntry], applied: u32) -> impl Iterator<Item = SessionId> {
     let batches = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
     let commands =
         batches.filter_map(|entry| Batch::parse(&entry.data).ok()).flat_map(|it| split_commands(it.rest));
-    commands.skip(applied as usize).filter_map(|command| Some((session_taken_by(command)?, command)))
+    commands.skip(applied as usize).filter_map(session_taken_by)
 }
 
 /// Reader for the commands of one log entry.

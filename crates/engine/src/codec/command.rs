@@ -436,14 +436,6 @@ pub(crate) fn restores_high_counters(command: &[u8]) -> bool {
         && command.ends_with(&ostler_wire::put_back::HIGH_COUNTERS.to_be_bytes())
 }
 
-/// Returns the timeout of an encoded attach.
-pub(crate) fn timeout_of_attach(command: &[u8]) -> Option<u32> {
-    match decode(command.get(4..)?, &mut AuthCache::default()) {
-        Ok(DecodedCommand::Plain(Command::Attach { timeout_ms, .. })) => Some(timeout_ms),
-        _ => None,
-    }
-}
-
 /// Returns the session that an encoded command may take from its connection: by ending it, or by attaching it to another.
 pub(crate) fn session_taken_by(command: &[u8]) -> Option<SessionId> {
     match command.get(4..)? {

@@ -101,7 +101,6 @@ impl SharedFindings {
             // This process has not attached a session yet, so these were attached by an earlier one.
             self.has_inherited = true;
             for (session, row) in state.sessions().filter(|(_, row)| row.server == view.replica.slot()) {
-                view.replica.recorder().withdraw_if_resumed(session, row.generation);
                 self.repeat(session, row.generation);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * No command outlasts a change of the leader or the term here. Its server forwards it again.
-//! * A session whose resume waits in the schedule counts as heard, so that no expiry overtakes the resume.
+//! * The leader's tracker of expiries learns of each resume that is submitted, so that its session does not expire while it waits.
 
 mod group_commit;
 
@@ -10,11 +10,10 @@ use bytes::Bytes;
 use ostler_fairness::{LogSchedule, Run, SessionWork};
 use ostler_replication::{LogEntry, ProposeError, Replicator};
 use ostler_tree::Command;
+use ostler_types::SessionId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{LogIndex, SessionId};
 
 use super::durability::PendingRounds;
-use super::slow_commits::{CommitTimer, OVERDUE_MS, STALLED_MS};
 use super::view::View;
 use crate::SharedState;
 use crate::codec::batch::{Batch, BatchBuilder};
@@ -38,17 +37,13 @@ pub(super) struct Proposer {
     /// Commands that were committed while this server led, since the statistics were reset.
     commits: u64,
     group_commit: GroupCommit,
-    commit_timer: CommitTimer,
-    /// Whether this iteration proposes, however many rounds are in flight. That includes expiries, which would otherwise wait for as
-    /// long as resumes keep arriving.
-    must_propose: bool,
 }
 
 impl Proposer {
     pub(super) fn leader_changed(&mut self, commit_latency: Millis, now: MonoTime) {
         self.batch.clear();
         self.schedule = LogSchedule::with_latency(commit_latency, now);
-        (self.applied_commands, self.commit_timer, self.must_propose) = Default::default();
+        self.applied_commands = 0;
     }
 
     /// Takes commands for the log. Those of an older release have no tickets, and keep their order as its servers require.
@@ -58,19 +53,16 @@ impl Proposer {
         leader: Option<&mut Leader>,
         now: MonoTime,
     ) {
-        let resumes = ticket.filter(|it| SessionWork::of(it.class) == Some(SessionWork::Resume));
-        let resumes = resumes.map(|ticket| (ticket.stream, commands.clone()));
+        if ticket.is_some_and(|it| SessionWork::of(it.class) == Some(SessionWork::Resume))
+            && let Some(leader) = leader
+        {
+            let sessions = split_commands(&commands).filter_map(session_taken_by);
+            sessions.for_each(|session| leader.expiry.resume_submitted(session));
+        }
         let mut append = |commands: Bytes| self.batch.append(&commands);
         match ticket {
             Some(ticket) => self.schedule.submit(ticket, commands, now, append),
             None => drop(append(commands)),
-        }
-        // An expiry could overtake a resume that waits.
-        if let Some((_, commands)) = resumes.filter(|(stream, _)| self.schedule.is_queued(*stream))
-            && let Some(leader) = leader
-        {
-            let sessions = split_commands(&commands).filter_map(session_taken_by);
-            sessions.for_each(|session| leader.expiry.touch(session, now));
         }
     }
 
@@ -109,37 +101,10 @@ impl Proposer {
         self.schedule.release_resumes(now, |commands| self.batch.append(&commands));
     }
 
-    /// Proposes resumes without waiting for an overdue commit. Returns the uncommitted index up to which a majority has the log in memory,
-    /// if that decides their outcome. Call on every tick.
-    pub(super) fn expedite_resumes(
-        &mut self,
-        replicator: &mut Replicator,
-        now: MonoTime,
-    ) -> Option<LogIndex> {
-        let committed = replicator.committed();
-        let waited = self.commit_timer.observe(committed, replicator.last_index(), now);
-        if waited < OVERDUE_MS || !self.schedule.has_resumes() {
-            return None;
-        }
-        if waited >= STALLED_MS {
-            self.release_resumes(now);
-        }
-        self.must_propose = !replicator.is_backlog_full();
-        // Until the term has a committed entry, an expiry in the log of an earlier leader can still take effect.
-        if !replicator.has_committed_in_term() {
-            return None;
-        }
-        replicator.request_receipts().filter(|&index| index > committed)
-    }
-
-    pub(super) fn are_commits_slow(&self, now: MonoTime) -> bool {
-        self.commit_timer.is_slow(now)
-    }
-
     /// Whether Raft and the disk can accept another entry now.
     fn may_propose(&self, replicator: &Replicator, rounds: &PendingRounds) -> bool {
         replicator.may_propose()
-            && (rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT || self.must_propose)
+            && rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
             && !is_held_by_own_disk(replicator)
     }
 
@@ -159,9 +124,7 @@ impl Proposer {
         self.group_commit.set_time(now.get() * 1_000);
         self.group_commit.observe_log(replicator.durable(), replicator.committed());
         let is_due = self.group_commit.is_due(rounds.in_flight(), &self.batch);
-        let may_propose = !self.batch.is_empty() && self.may_propose(replicator, rounds);
-        let is_forced = std::mem::take(&mut self.must_propose);
-        may_propose && (is_due || is_forced)
+        is_due && !self.batch.is_empty() && self.may_propose(replicator, rounds)
     }
 
     pub(super) fn propose(&mut self, replicator: &mut Replicator, time_ms: i64, witnessed_ms: Option<i64>) {

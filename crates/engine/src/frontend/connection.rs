@@ -138,8 +138,6 @@ pub(super) struct Connection {
     pub(super) phase: Phase,
     pub(super) session: SessionId,
     pub(super) generation: Generation,
-    /// The zxid of the state at which the attach was accepted, until it is applied.
-    pub(super) accepted_at: Option<Zxid>,
     pub(super) is_ostler_client: bool,
     pub(super) sequence: Sequence,
     pub(super) timeout_ms: u32,
@@ -192,7 +190,6 @@ impl Connection {
             phase: Phase::Fresh,
             session: SessionId::NONE,
             generation: Generation(0),
-            accepted_at: None,
             is_ostler_client: false,
             sequence: Sequence(0),
             timeout_ms: 0,
@@ -231,12 +228,6 @@ impl Connection {
         self.session != SessionId::NONE && !self.is_read_only
     }
 
-    /// Whether the client has its ConnectResponse, but the attach is not applied (invariant 5e).
-    #[inline]
-    pub(super) fn is_attaching(&self) -> bool {
-        self.accepted_at.is_some()
-    }
-
     /// A transport encodes the bytes for each connection.
     pub(super) fn can_share_output(&self) -> bool {
         self.transport.is_none() && !self.output.has_shared()
@@ -244,7 +235,7 @@ impl Connection {
 
     /// Whether the server owes the next step. Some libraries send no ping meanwhile.
     pub(super) fn waits_for_server(&self) -> bool {
-        self.has_sent_all() && (self.is_attaching() || !self.queue().is_empty())
+        self.has_sent_all() && !self.queue().is_empty()
     }
 
     /// Whether the client may wait for the replies to requests that have not been taken yet.

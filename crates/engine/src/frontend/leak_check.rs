@@ -78,10 +78,7 @@ impl Frontend {
             ("connections with unread requests", count(|connection| !connection.decoder.buffer().is_empty())),
             (
                 "connections that wait for their session",
-                count(|connection| {
-                    connection.is_attaching()
-                        || matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))
-                }),
+                count(|connection| matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))),
             ),
         ];
         (connections.leak_check(now).into_iter())

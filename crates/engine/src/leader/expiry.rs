@@ -6,6 +6,8 @@
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: stalls of its event loop do not count against any session.
 //!
+//! No session expires while a resume of it waits for its commit.
+//!
 //! The extra third is the serving lease, and never less than the shortest one. A new leader does not know which servers have
 //! answered a client, or still do, so every session gets it after an election. So does one that moves to another server. A client that
 //! may have had to reconnect after stalls gets one extra third however many there are (decision 3).
@@ -105,6 +107,8 @@ struct Liveness {
     server: Slot,
     /// The session's current deadline in the queue. Entries with other deadlines are stale.
     queued: MonoTime,
+    /// Number of attaches that were submitted to this leader, and are not applied.
+    waiting_resumes: u32,
     /// Set when the expiry has been proposed.
     ending: bool,
     /// Whether the session had less than a third of its timeout left at the last check, and has not been heard since.
@@ -252,6 +256,7 @@ impl Expiry {
     ) {
         let queued = now + time_to_be_late(timeout_ms);
         let stalled_when_heard = self.stalled;
+        let waiting_resumes = self.sessions.get(&session).map_or(0, |before| before.waiting_resumes);
         self.deadlines.insert(queued, session);
         let before = self.sessions.insert(
             session,
@@ -264,6 +269,7 @@ impl Expiry {
                 is_detached: false,
                 server,
                 queued,
+                waiting_resumes,
                 ending: false,
                 is_late: false,
             },
@@ -286,6 +292,21 @@ impl Expiry {
             liveness.stalled_when_heard = self.stalled - since;
             self.late -= usize::from(std::mem::take(&mut liveness.is_late));
         }
+    }
+
+    pub(crate) fn resume_submitted(&mut self, session: SessionId) {
+        if let Some(liveness) = self.sessions.get_mut(&session) {
+            liveness.waiting_resumes += 1;
+        }
+    }
+
+    /// Records the apply of an attach. One that is refused counts as activity too: its client has waited, and must try again.
+    pub(crate) fn resume_applied(&mut self, session: SessionId, now: MonoTime) {
+        // The attach may have been submitted before the session was tracked.
+        if let Some(liveness) = self.sessions.get_mut(&session) {
+            liveness.waiting_resumes = liveness.waiting_resumes.saturating_sub(1);
+        }
+        self.touch(session, now);
     }
 
     /// Records the activity in a report. Each age is in milliseconds before `sent`.
@@ -470,8 +491,8 @@ impl Expiry {
             Some(late_from)
         } else if deadline > now {
             Some(deadline)
-        } else if known_through.is_some_and(|through| deadline > through) {
-            // Its server has not reported up to the deadline yet.
+        } else if known_through.is_some_and(|through| deadline > through) || liveness.waiting_resumes > 0 {
+            // Its server has not reported up to the deadline yet, or its client waits for this one.
             Some(now + STALL_MS)
         } else if deadline > self.confirmed {
             self.unconfirmed = Some(self.unconfirmed.map_or(deadline, |other| other.max(deadline)));

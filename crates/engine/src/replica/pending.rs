@@ -64,8 +64,6 @@ struct Chunk {
     at: usize,
     /// The connection that waits, if the chunk is a single handshake.
     waiter: Option<Waiter>,
-    /// Whether that connection has been told that its handshake will succeed.
-    is_accepted: bool,
     ticket: Option<Ticket>,
     serial: u64,
     forwarded_in: Option<Part>,
@@ -136,7 +134,6 @@ impl Pending {
             bytes,
             at: 0,
             waiter,
-            is_accepted: false,
             ticket,
             serial,
             forwarded_in: None,
@@ -269,22 +266,6 @@ impl Pending {
             at = chunk.forwarded_in.and(chunk.next)?;
         }
         None
-    }
-
-    /// Returns the handshakes of a stream, oldest first: each with its key, and whether it is accepted.
-    pub(crate) fn handshakes(&self, stream: u64) -> impl Iterator<Item = (ChunkRef, Key, bool)> {
-        let indexes =
-            std::iter::successors(self.streams.get(&stream).map(|it| it.0), |&at| self.chunks[at].next);
-        indexes.filter_map(|index| {
-            let Chunk { bytes, waiter, is_accepted, serial, .. } = &self.chunks[index];
-            Some(((*serial, index), waiter.and(key_in_log(bytes))?.0, *is_accepted))
-        })
-    }
-
-    /// Marks one of the [handshakes](Self::handshakes) as accepted, and returns its connection unless it was already.
-    pub(crate) fn accept(&mut self, (_, index): ChunkRef) -> Option<Waiter> {
-        let chunk = &mut self.chunks[index];
-        chunk.waiter.filter(|_| !std::mem::replace(&mut chunk.is_accepted, true))
     }
 
     pub(crate) fn newest(&self) -> ChunkRef {

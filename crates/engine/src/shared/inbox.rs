@@ -41,8 +41,6 @@ pub enum Published {
         /// The negotiated session timeout.
         timeout_ms: u32,
     },
-    /// A connection's attach is not committed yet, but will give it this generation unless the epoch of `zxid` ends first.
-    AttachAccepted { connection: ConnToken, session: SessionId, generation: Generation, zxid: Zxid },
     /// A session could not be attached: it has ended, or another connection attached it first.
     AttachRefused {
         /// The requesting connection.

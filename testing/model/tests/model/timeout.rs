@@ -1,4 +1,4 @@
-//! The session timeout as its client sees it (invariants 5e and 8e).
+//! The session timeout as its client sees it (invariant 8e).
 
 use ostler_model::timeout::{AnsweredIsNotExpired, Rules, Timeout};
 use ostler_model::{Report, search};
@@ -15,7 +15,7 @@ fn no_session_expires_within_its_timeout_of_an_answered_request() {
 }
 
 #[test]
-fn a_new_leader_may_not_know_of_an_answered_resume() {
+fn a_new_leader_may_not_know_of_an_answered_ping() {
     search_with(Rules { election_restarts_timeout: false, ..Rules::ALL }).assert_breaks(AnsweredIsNotExpired);
 }
 
@@ -32,9 +32,4 @@ fn the_previous_server_may_answer_after_an_abandoned_resume() {
 #[test]
 fn a_request_may_arrive_between_the_proposal_of_an_expiry_and_its_commit() {
     search_with(Rules { late_request_closes: false, ..Rules::ALL }).assert_breaks(AnsweredIsNotExpired);
-}
-
-#[test]
-fn the_leader_does_not_wait_for_the_server_of_a_lost_attach() {
-    search_with(Rules { lost_attach_closes: false, ..Rules::ALL }).assert_breaks(AnsweredIsNotExpired);
 }

@@ -173,7 +173,7 @@ impl World {
         // The model reads whole entries, so it lacks this connection's own attach while the server applies the rest of that entry.
         let process = self.servers[self.sockets[socket].server].process.as_ref();
         let applied = process.and_then(|it| Some(it.state.read().session(session)?.generation.0 as usize));
-        let attaches = modelled.max(applied.unwrap_or(0)).max(self.sockets[socket].generation as usize);
+        let attaches = modelled.max(applied.unwrap_or(0));
         let state = &mut self.clients[client];
         let (mark, input) = (state.mark, std::mem::take(&mut state.input));
         let until = self.now + OLD_CONNECTION_US;

@@ -74,8 +74,6 @@ pub(crate) struct Socket {
     pub(crate) session: SessionId,
     /// The session timeout in the server's response to the handshake.
     pub(crate) timeout_ms: Option<u32>,
-    /// The generation according to the frontend, which may be ahead of the applied attaches.
-    pub(crate) generation: u64,
     /// Frontend iterations since the server installed a snapshot, if it did so after this session was established.
     pub(crate) turns_since_install: Option<u32>,
     /// Both directions are blocked until this time.
@@ -191,7 +189,6 @@ impl World {
             first_arrival: None,
             is_answered: false,
             timeout_ms: None,
-            generation: 0,
             to_server: Pipe::default(),
             to_client: Pipe::default(),
         });

@@ -153,7 +153,7 @@ pub enum Planted {
     RollbackIgnored,
     /// A former standalone server serves before the other voters in its file have joined.
     SoleVoterServes,
-    /// A client whose request waits for its attach gets a ping reply that it has not asked for.
+    /// A client whose request is deferred gets a ping reply that it has not asked for.
     UnsolicitedPing,
     /// The ping replies of every client overtake earlier replies.
     PingOvertakes,

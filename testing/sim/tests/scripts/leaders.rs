@@ -20,7 +20,7 @@ fn a_leader_that_is_paused_for_longer_than_the_session_timeout_costs_no_session(
 }
 
 #[test]
-fn a_resume_that_the_new_leader_has_not_heard_of_still_counts() {
+fn a_resume_that_an_election_can_lose_is_not_answered() {
     let timeout = seconds(15);
     run(3, |run| {
         let (leader, [stalled, unaware]) = (run.leader(), run.followers().try_into().unwrap());
@@ -31,12 +31,14 @@ fn a_resume_that_the_new_leader_has_not_heard_of_still_counts() {
         run.isolate(unaware, seconds(1));
         // The write in progress may survive the crash, so it must not be the attach.
         run.start_write(other);
-        run.time_until("the resume", |run| run.is_connected(session));
-        run.isolate(leader, 2 * timeout);
+        run.wait(millis(900));
+        assert!(!run.is_connected(session));
+        run.isolate(leader, timeout);
         run.kill(stalled);
         run.start(stalled);
-        let lasted = run.time_until_expiry(session);
-        assert!(run.reconnects(session) == 0 && lasted > timeout * 4 / 3, "{lasted:?}");
+        run.redirect(session, &[stalled, unaware]);
+        run.time_until("the resume", |run| run.is_connected(session));
+        assert_eq!(run.reconnects(session), 1);
     });
 }
 
@@ -60,24 +62,6 @@ fn a_short_silence_on_slow_disks_causes_no_election_and_no_disconnect() {
             );
         });
     }
-}
-
-#[test]
-fn a_client_resumes_again_and_again_while_its_first_attach_waits_for_the_disk() {
-    run(3, |run| {
-        let (leader, [slow, lost]) = (run.leader(), run.followers().try_into().unwrap());
-        let session = run.open(&[leader, slow], seconds(15));
-        run.slow_disk(slow, seconds(5), seconds(1));
-        run.kill(lost);
-        for _ in 0..4 {
-            run.disconnect(session, millis(100));
-            let resumed = run.time_until("the resume", |run| run.is_connected(session));
-            assert!(resumed < millis(900) && run.reconnects(session) == 0, "{resumed:?}");
-        }
-        run.write(session);
-        assert_eq!(run.reconnects(session), 4);
-        run.start(lost);
-    });
 }
 
 #[test]
@@ -114,24 +98,23 @@ fn a_leader_hands_over_when_a_write_to_its_disk_takes_too_long() {
 }
 
 #[test]
-fn a_client_resumes_its_session_while_the_quorum_waits_for_a_slow_disk() {
+fn a_client_keeps_its_session_while_its_resumes_wait_for_a_slow_disk() {
+    let (timeout, fault) = (seconds(6), seconds(25));
     for (servers, is_leader_slow, is_leader_target) in
         [3, 5].into_iter().flat_map(|servers| (0..4).map(move |case| (servers, case & 1 > 0, case & 2 > 0)))
     {
         run(servers, |run| {
             let (leader, followers) = (run.leader(), run.followers());
             let (lost, left) = followers.split_at(followers.len() / 2);
-            // No ping is answered while a write waits for the disk.
-            let [moving, writing] = [lost[0], leader].map(|server| run.open(&[server], seconds(15)));
+            let moving = run.open(&[lost[0]], timeout);
             run.redirect(moving, &[if is_leader_target { leader } else { left[0] }]);
-            run.slow_disk(if is_leader_slow { leader } else { left[0] }, seconds(3), seconds(5));
+            // A client waits a third of its timeout for a handshake.
+            run.slow_disk(if is_leader_slow { leader } else { left[0] }, timeout / 2, fault);
             lost.iter().for_each(|&server| run.kill(server));
-            run.start_write(writing);
             run.time_until("the disconnect", |run| !run.is_connected(moving));
             let resumed = run.time_until("the resume", |run| run.is_connected(moving));
-            assert!(resumed < millis(900) && run.reconnects(moving) == 0, "{resumed:?}");
+            assert!(resumed < fault + timeout, "{resumed:?}");
             run.write(moving);
-            assert_eq!(run.reconnects(moving), 1);
             lost.iter().for_each(|&server| run.start(server));
         });
     }

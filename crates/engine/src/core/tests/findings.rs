@@ -90,24 +90,3 @@ fn a_verdict_after_the_expiry_reaches_all_servers_even_if_they_lag() {
         assert_eq!(decided, Some(Evidence { host_answers: Some(true), ..evidence }), "{node}");
     }
 }
-
-#[test]
-fn a_client_that_came_back_by_a_lost_attach_is_not_blamed_after_a_restart() {
-    for (connections, expected) in [(1, Finding::Gone), (2, Finding::Restarted)] {
-        let mut world = World::led_by_first(1);
-        world.ask_session(1);
-        world.settle();
-        let state = world.core(1).replica.state().clone();
-        let (session, row) = state.read().sessions().map(|(id, row)| (id, row.clone())).next().unwrap();
-        (world.cores[0], world.inboxes[0]) = recovered(&[1].into(), 1, world.disks[&1].clone());
-        let (now, recorder) = (world.now, world.cores[0].replica.recorder());
-        for generation in [row.generation, row.generation.next()].into_iter().take(connections) {
-            recorder.connected(session, generation, "127.0.0.1:1".parse().unwrap(), 4_000, &[], now);
-            recorder.disconnected(session, generation, crate::ConnectionEnd::PeerClosed, Millis::ZERO, now);
-            recorder.assessed(session, generation, Finding::Gone, Millis::ZERO);
-        }
-        world.pass(Millis(200));
-        let findings = world.core(1).findings.all_mut();
-        assert_eq!(findings.of_expiry((session, row.generation), row.server, false, now).finding, expected);
-    }
-}

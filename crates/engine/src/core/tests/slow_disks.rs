@@ -116,26 +116,24 @@ fn backups_may_read_only_what_is_applied_and_durable() {
 
 /// Asks `node` to resume a session that was never resumed, on the connection with this serial number.
 fn resume(world: &mut World, node: u64, session: SessionId, serial: u64) {
-    resume_with(world, node, session, serial, 4_000);
-}
-
-fn resume_with(world: &mut World, node: u64, session: SessionId, serial: u64, timeout_ms: u32) {
     let (connection, received) = (ConnToken { id: ConnId(0), serial }, world.now);
     let (seen, secret) = (Generation(1), ostler_tree::SecretChange::None);
-    let attach = Handshake::Attach { connection, session, seen, secret, timeout_ms, received };
+    let attach = Handshake::Attach { connection, session, seen, secret, timeout_ms: 4_000, received };
     world.core(node).replica.receive(FrontendId(0), CommandBuffer::default(), vec![attach], 0, received);
     world.settle();
 }
 
-/// Lets time pass, and returns the serial numbers of the connections whose attach was accepted.
-fn accepted(world: &mut World) -> Vec<u64> {
-    world.pass(Millis(400));
+/// Returns the serial numbers of the connections whose resume has been answered, each with whether it has the session.
+fn answered(world: &mut World) -> Vec<(u64, bool)> {
     let items = world.inboxes.iter().flat_map(|inbox| inbox.take()).flat_map(|publication| publication.items);
-    let serial = |item| match item {
-        Published::AttachAccepted { connection, generation: Generation(2), .. } => Some(connection.serial),
+    let answer = |item| match item {
+        Published::SessionReady { connection, generation: Generation(2), .. } => {
+            Some((connection.serial, true))
+        }
+        Published::AttachRefused { connection, exists: true } => Some((connection.serial, false)),
         _ => None,
     };
-    items.filter_map(serial).collect()
+    items.filter_map(answer).collect()
 }
 
 /// A leader and a follower of which one has a stalled disk, and the session of the third server, which is dead.
@@ -150,69 +148,38 @@ fn without_commits(stuck: u64) -> (World, SessionId) {
 }
 
 #[test]
-fn only_the_first_of_several_resumes_is_accepted_ahead_of_its_commit() {
-    for case in 0..8 {
-        let [stuck, first, second] = [0, 1, 2].map(|bit| 1 + (case >> bit & 1));
+fn a_resume_is_answered_after_its_commit_and_its_session_waits_for_that() {
+    for (stuck, node) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
         let (mut world, session) = without_commits(stuck);
-        resume(&mut world, first, session, 7);
-        resume(&mut world, second, session, 8);
-        assert_eq!((accepted(&mut world), accepted(&mut world)), (vec![7], vec![]), "{case}");
+        world.pass(Millis(3_000));
+        resume(&mut world, node, session, 7);
+        resume(&mut world, node, session, 8);
+        world.pass(Millis(3_000));
+        assert_eq!(answered(&mut world), []);
+        world.stuck.clear();
+        world.pass(Millis(200));
+        assert_eq!(answered(&mut world), [(7, true), (8, false)]);
+        assert!(world.core(1).replica.state().read().session(session).is_some());
     }
 }
 
 #[test]
-fn a_resume_that_changes_the_timeout_waits_for_its_commit() {
-    for (timeout_ms, expected) in [(3_000, vec![]), (4_000, vec![7]), (5_000, vec![])] {
-        let (mut world, session) = without_commits(2);
-        resume_with(&mut world, 1, session, 7, timeout_ms);
-        assert_eq!(accepted(&mut world), expected);
-    }
-}
-
-#[test]
-fn no_resume_is_accepted_behind_the_end_of_its_session_or_without_a_majority() {
-    for (stuck, is_ended) in [(1, true), (2, true), (1, false), (2, false)] {
-        let (mut world, session) = without_commits(stuck);
-        if is_ended {
-            let now = world.now;
-            assert!(world.core(1).kill(session, now, now.get() as i64));
-            world.settle();
-        } else {
-            world.cut.insert((1, 2));
-        }
-        resume(&mut world, 1, session, 7);
-        assert_eq!(accepted(&mut world), [0; 0]);
-    }
-}
-
-#[test]
-fn more_resumes_than_the_window_holds_are_accepted_ahead_of_a_commit() {
+fn a_resume_that_will_be_refused_counts_as_activity_until_then() {
     let mut world = World::led_by_first(3);
-    (0..3_000).for_each(|_| world.ask_session(3));
+    world.ask_session(3);
     world.settle();
+    let session = session_of(&mut world, 3);
     world.dead.insert(3);
-    world.stuck.insert(2);
-    let sessions: Vec<SessionId> =
-        world.core(2).replica.state().read().sessions().map(|(id, _)| id).collect();
-    (0..).zip(sessions).for_each(|(serial, session)| resume(&mut world, 2, session, serial));
-    world.pass(Millis(800));
-    assert_eq!(accepted(&mut world), Vec::from_iter(0..3_000));
-}
-
-#[test]
-fn an_expiry_is_proposed_although_resumes_keep_the_disk_busy() {
-    let mut world = World::led_by_first(1);
-    (0..2).for_each(|_| world.ask_session(1));
-    world.settle();
-    let now = world.now;
-    let [(_, resumed), _] = world.core(1).deadlines(now)[..] else { panic!("two sessions") };
+    resume(&mut world, 1, session, 7);
     world.core(1).reports.heard(FrontendId(0), Vec::new(), MonoTime::MAX, None);
-    world.stuck.insert(1);
-    for serial in 0..20 {
-        resume(&mut world, 1, resumed, serial);
-        world.pass(Millis(250));
-    }
-    let core = world.core(1);
-    let entries = core.replicator.entries(core.applied(), core.replicator.last_index()).unwrap();
-    assert!(crate::codec::batch::ends_and_attaches(&entries, 0).any(|(session, _)| session != resumed));
+    world.pass(Millis(3_000));
+    world.stuck.insert(2);
+    resume(&mut world, 1, session, 8);
+    world.pass(Millis(4_000));
+    world.stuck.clear();
+    let mut exists_after = |time| {
+        world.pass(time);
+        world.core(1).replica.state().read().session(session).is_some()
+    };
+    assert_eq!([Millis(3_900), Millis(500)].map(&mut exists_after), [true, false]);
 }

@@ -95,7 +95,6 @@ impl Frontend {
     ) {
         if !input.rest().is_empty() {
             self.require_lease(id, now);
-            self.close_if_attach_lost(id, state);
         }
         let connection = &mut self.connections[id];
         // A connection that is about to wait for its turn would hold the buffer meanwhile.

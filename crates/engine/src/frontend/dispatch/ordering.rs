@@ -3,7 +3,7 @@
 //! Replies are sent in request order; only authentication bypasses it, and the pings of Ostler's client and proxy. A request that cannot be
 //! served at once enters the connection's [queue](crate::frontend::request::request_queue). The rules are:
 //!
-//! 1. A request waits behind deferred requests and long replies. All but ping and setWatches also wait for the connection's attach.
+//! 1. A request waits behind deferred requests and long replies.
 //! 2. A read, ping or refusal waits for the earlier writes in flight. So a session reads its own writes. The read is
 //!    [pipelined](crate::frontend::read::pipelined_reads) if a pinned state can serve it and the output has capacity for its reply. Otherwise it
 //!    is deferred.
@@ -35,12 +35,10 @@ impl Connection {
         self.queue().blocked_len() > 0 || self.must_wait_for_writes(kind) || self.holds(operation)
     }
 
-    /// Whether this operation must wait even at the front of the queue. Until the attach is committed, a write of the previous connection
-    /// may still be applied, so no read may show its absence.
+    /// Whether this operation must wait even at the front of the queue.
     #[inline]
     pub(in crate::frontend) fn holds(&self, operation: Operation) -> bool {
-        (self.refusals.is_delayed() || self.is_attaching() && !operation.is_set_watches())
-            && operation.kind() != Kind::Ping
+        self.refusals.is_delayed() && operation.kind() != Kind::Ping
     }
 
     /// Whether a ping is answered on arrival. Some libraries match replies by position, and no handshake identifies them. A proxy

@@ -58,9 +58,6 @@ impl Frontend {
             Published::SessionReady { connection, session, generation, timeout_ms } => {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
             }
-            Published::AttachAccepted { connection, session, generation, zxid } => {
-                self.attach_accepted(connection, (session, generation), zxid, state, now);
-            }
             Published::AttachRefused { connection, exists } => self.attach_refused(connection, exists),
             Published::BarrierPassed(ticket) => {
                 while let Some(token) = self.barriers.pop_passed(ticket) {

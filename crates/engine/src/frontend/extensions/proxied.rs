@@ -134,11 +134,6 @@ impl Connection {
         self.fence()?.generation()
     }
 
-    /// Whether the ConnectResponse may precede the attach.
-    pub(in crate::frontend) fn takes_early_response(&self) -> bool {
-        !self.is_proxied() || self.fence().is_some_and(|fence| fence.takes_early_response)
-    }
-
     /// Returns `None` unless the connection is a proxy's.
     pub(in crate::frontend) fn proxied_kind(&self) -> Option<ClientKind> {
         let resumable = self.resumable.as_ref().filter(|resumable| resumable.is_proxied)?;
@@ -189,7 +184,6 @@ impl Connection {
             && self.end.is_none()
             && std::mem::take(&mut resumable.owes_progress)
         {
-            let published = if self.accepted_at.is_some() { Zxid::ZERO } else { published };
             let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
             let (is_keeper, is_linearizable) = (self.keeper.is_recognised(), self.is_linearizable);
             let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
@@ -276,8 +270,7 @@ impl Frontend {
             let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
             window.append_to(connection.output.bytes(), start);
             if connection.fence().is_some() {
-                Fenced { is_attaching: connection.is_attaching() }
-                    .append_to(connection.output.bytes(), start);
+                Fenced { is_attaching: false }.append_to(connection.output.bytes(), start);
             }
             self.send_ticket(id);
         }

@@ -331,9 +331,7 @@ impl Frontend {
 
     /// Closes the connection. If the client has asked to close its session, that is done without a reply.
     fn give_up(&mut self, id: ConnId, now: MonoTime) {
-        let connection = &self.connections[id];
-        if let Some(close) = connection.deferred_close().filter(|_| !connection.is_attaching()) {
-            let close = close.released(0);
+        if let Some(close) = self.connections[id].deferred_close().map(|close| close.released(0)) {
             let state = self.state.clone();
             self.submit_close(id, &close, &state.read(), now);
         }

@@ -357,36 +357,6 @@ impl Frontend {
         }
     }
 
-    /// Sends the ConnectResponse ahead of the attach (invariant 5e). A new secret would be lost with it.
-    pub(in crate::frontend) fn attach_accepted(
-        &mut self,
-        token: ConnToken,
-        owner: (SessionId, Generation),
-        zxid: Zxid,
-        state: &State,
-        now: MonoTime,
-    ) {
-        let Some(connection) = self.connections.by_token_mut(token).filter(|it| it.end.is_none()) else {
-            return;
-        };
-        if matches!(&connection.phase, Phase::Connecting(it) if it.offered.is_none())
-            && connection.takes_early_response()
-        {
-            connection.accepted_at = Some(zxid);
-            self.establish(token.id, owner, zxid, state, now);
-            self.make_runnable(token.id);
-        }
-    }
-
-    /// Closes a connection whose accepted attach did not survive its term. The new leader does not know that this server has the client.
-    /// The inbox must be drained.
-    #[inline]
-    pub(in crate::frontend) fn close_if_attach_lost(&mut self, id: ConnId, state: &State) {
-        if self.connections[id].accepted_at.is_some_and(|zxid| state.last_zxid() >= zxid.next_epoch()) {
-            self.close(id, ConnectionEnd::AttachLost);
-        }
-    }
-
     /// Starts to serve a connection whose session is created or attached.
     #[expect(clippy::too_many_arguments, reason = "one session's facts")]
     pub(in crate::frontend) fn session_ready(
@@ -404,21 +374,11 @@ impl Frontend {
         if !self.connections.is_open(token) {
             return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
-        if self.connections[id].accepted_at.take().is_some() {
-            debug_assert_eq!(
-                self.connections[id].generation, generation,
-                "an attach increments the generation"
-            );
-            // A proxy waits for a progress notice.
-            self.flush(id);
-        } else {
-            self.establish(id, (session, generation), zxid, state, now);
-        }
+        self.establish(id, (session, generation), zxid, state, now);
         self.connections.bind_session(id);
         // Requests that the client pipelined after its ConnectRequest can be served now.
         let connection = &self.connections[id];
         if !connection.decoder.buffer().is_empty()
-            || !connection.queue().is_empty()
             || connection.flow.paused().is_some()
             || connection.transport.is_some()
         {

@@ -205,40 +205,6 @@ fn a_server_that_takes_only_returning_clients_opens_no_session() {
     assert!(matches!(handshakes[..], [Handshake::Attach { .. }]));
 }
 
-/// Returns a connection whose attach to S is accepted.
-fn attaching() -> (Frontend, Arc<Inbox>, ConnToken) {
-    let (mut frontend, inbox) = frontend();
-    let id = ask_session(&mut frontend, S, Zxid::ZERO);
-    let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
-    let [Handshake::Attach { connection, .. }] = handshakes[..] else { panic!("one attach") };
-    let zxid = frontend.state.read().last_zxid();
-    publish(
-        &mut frontend,
-        &inbox,
-        5,
-        Published::AttachAccepted { connection, session: S, generation: Generation(2), zxid },
-        START,
-    );
-    assert!(take_output(&mut frontend, id) > 0);
-    (frontend, inbox, connection)
-}
-
-#[test]
-fn an_accepted_attach_gets_nothing_answered_in_a_later_term() {
-    for request in [Request::Ping, Request::SetWatches(Default::default())] {
-        let (mut frontend, _inbox, ConnToken { id, .. }) = attaching();
-        send(&mut frontend, id, &request, START);
-        assert_eq!(answers(&mut frontend, id).len(), 1);
-        let index = ostler_types::LogIndex(frontend.state.read().applied_index().0 + 1);
-        frontend.state.write().begin_entry(ostler_types::Term(9), index, 0);
-        send(&mut frontend, id, &request, START);
-        assert_eq!(
-            (take_output(&mut frontend, id), frontend.end_of(id)),
-            (0, Some(ConnectionEnd::AttachLost))
-        );
-    }
-}
-
 #[test]
 fn a_lower_limit_on_this_server_does_not_shorten_the_timeout_of_a_session() {
     let (mut frontend, _inbox) = frontend();
@@ -246,37 +212,4 @@ fn a_lower_limit_on_this_server_does_not_shorten_the_timeout_of_a_session() {
     ask_session(&mut frontend, S, Zxid::ZERO);
     let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
     assert!(matches!(handshakes[..], [Handshake::Attach { timeout_ms: TIMEOUT_MS, .. }]));
-}
-
-#[test]
-fn a_long_set_watches_does_not_wait_for_an_accepted_attach() {
-    let (mut frontend, _inbox, connection) = attaching();
-    let exist = (0..10_000).map(|number| format!("/missing-{number}").into()).collect();
-    let watches = ostler_wire::SetWatches { relative_zxid: Zxid::ZERO, data: vec![], exist, child: vec![] };
-    send(&mut frontend, connection.id, &Request::SetWatches(watches), START);
-    assert_eq!(answers(&mut frontend, connection.id).len(), 1);
-    assert_eq!(frontend.watch_table().count(), 10_000);
-}
-
-#[test]
-fn an_accepted_attach_is_answered_at_once_and_its_requests_wait_for_the_apply() {
-    for is_applied in [true, false] {
-        let (session, generation, timeout_ms) = (S, Generation(2), TIMEOUT_MS);
-        let (mut frontend, inbox, connection @ ConnToken { id, .. }) = attaching();
-        for request in [Request::Ping, get("/", false), Request::Delete { path: "/a".into(), version: -1 }] {
-            send(&mut frontend, id, &request, START);
-        }
-        assert_eq!((answers(&mut frontend, id), frontend.commands.count()), (vec![(0, Vec::new())], 0));
-        let outcome = if is_applied {
-            Published::SessionReady { connection, session, generation, timeout_ms }
-        } else {
-            Published::AttachRefused { connection, exists: false }
-        };
-        publish(&mut frontend, &inbox, 5, outcome, START);
-        let expected = if is_applied { (1, 1, None) } else { (0, 0, Some(ConnectionEnd::AttachLost)) };
-        assert_eq!(
-            (answers(&mut frontend, id).len(), frontend.commands.count(), frontend.end_of(id)),
-            expected
-        );
-    }
 }

@@ -4,7 +4,8 @@
 
 fn main() {
     let is = |variable: &str, value: &str| std::env::var(variable).is_ok_and(|found| found == value);
-    let is_static = std::env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|features| features.contains("crt-static"));
+    let is_static =
+        std::env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|features| features.contains("crt-static"));
     if is("PROFILE", "debug") && is("CARGO_CFG_TARGET_OS", "linux") && !is_static {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }

@@ -635,6 +635,7 @@ impl World {
             self.sockets[socket].session = answer.session;
             let result = self.promises.timeout.answered(answer.session, since);
             self.check(result);
+            self.promises.moved.answered(answer.session, self.clients[client].mark);
             self.clients[client].misbehaviour.taken_over();
             if had.is_none() && last_zxid == 0 {
                 self.promises.session_ends.has_just_started(answer.session);

@@ -232,7 +232,7 @@ impl Checkers {
                 }
                 if let Some(mark) = RequestTag::of(transaction.op, &transaction.body) {
                     self.exactly_once.applied(mark, *zxid)?;
-                    self.moved.applied(mark, *zxid)?;
+                    self.moved.applied(at.session, mark, *zxid)?;
                     self.fifo.applied(at.session, mark)?;
                     self.fairness.applied(mark)?;
                     self.client_answers.applied(mark, *zxid)?;

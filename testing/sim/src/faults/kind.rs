@@ -99,6 +99,8 @@ named! {
         Grow = "grow",
         /// A client resumes shortly before its timeout, and all servers that know of it crash or are cut off; or it pings too late.
         LostResume = "lost-resume",
+        /// A client resumes twice on a leader that cannot commit, and then on a new majority; the old leader returns.
+        RepeatedResume = "repeated-resume",
     }
 }
 

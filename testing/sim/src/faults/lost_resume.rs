@@ -38,10 +38,15 @@ impl World {
         self.vanish(client, away + LEAD_US, true)
     }
 
-    /// Leaves the leader the smallest majority, and stalls the disks of those followers.
     pub(super) fn stall_resume(&mut self, client: usize) {
         let Some(leader) = self.leader().filter(|_| !self.is_calm) else { return };
         let until = self.now + self.faults.between(SECOND / 5, 2 * SECOND);
+        self.stall_commits(client, leader, until);
+        self.at_time(until, Event::Fault(Fault::LoseResume { client, leader }));
+    }
+
+    /// Sends the client to the leader, leaves that the smallest majority, and stalls the disks of those followers.
+    pub(super) fn stall_commits(&mut self, client: usize, leader: usize, until: Micros) {
         self.note(format_args!("s{} can commit nothing until {} ms", leader + 1, until / 1_000));
         self.clients[client].restrict_to(&[leader]);
         for server in (0..self.servers.len()).filter(|&server| server != leader) {
@@ -52,15 +57,15 @@ impl World {
             }
         }
         self.trouble(until + LEAD_US);
-        self.at_time(until, Event::Fault(Fault::LoseResume { client, leader }));
     }
 
-    pub(super) fn lose_resume(&mut self, client: usize, leader: usize) {
+    /// Cuts the leader off for `absence`, and restarts the followers that have heard of the resume.
+    pub(super) fn lose_resume(&mut self, client: usize, leader: usize, absence: Micros) {
         self.clients[client].restrict_to(&[]);
         if self.is_calm {
             return;
         }
-        self.isolate(leader, self.now + self.clients[client].timeout_us());
+        self.isolate(leader, self.now + absence);
         for server in 0..self.servers.len() {
             if self.hears_of_resume(leader, server) && self.servers[server].process.is_some() {
                 self.die(server, true);

@@ -14,6 +14,7 @@ mod named;
 mod network;
 mod pressure;
 mod processes;
+mod repeated_resume;
 mod scenario;
 pub(crate) mod slow_minority;
 mod stop;
@@ -75,6 +76,10 @@ pub(crate) enum Fault {
     StallResume { client: usize },
     /// Remove all servers that know of that resume.
     LoseResume { client: usize, leader: usize },
+    /// Abandon a resume, and send another to the same server.
+    ResumeAgain { client: usize },
+    /// Remove all servers that know of both, and send a third.
+    ResumeElsewhere { client: usize, leader: usize },
     /// End a drain.
     Undrain { server: usize },
     /// Give a server the lines of an edit.
@@ -210,6 +215,7 @@ impl Kind {
                 | EditLines
                 | Grow
                 | LostResume
+                | RepeatedResume
         )
     }
 }
@@ -341,7 +347,11 @@ impl World {
             Fault::EditFile { .. } if self.is_calm => {}
             Fault::EditFile { server, edit } => self.edit_file(server, self.faults.edits[edit].clone()),
             Fault::StallResume { client } => self.stall_resume(client),
-            Fault::LoseResume { client, leader } => self.lose_resume(client, leader),
+            Fault::LoseResume { client, leader } => {
+                self.lose_resume(client, leader, self.clients[client].timeout_us())
+            }
+            Fault::ResumeAgain { client } => self.resume_again(client),
+            Fault::ResumeElsewhere { client, leader } => self.resume_elsewhere(client, leader),
             Fault::PollTornChange => self.poll_torn_change(),
             Fault::Undrain { server } => self.send_to_core(server, CoreMessage::SetDrained(false)),
             Fault::Flood { client, socket } => self.flood(client, socket),
@@ -482,6 +492,7 @@ impl World {
             Kind::ClientMove => self.inject_client_move(),
             Kind::Storm => self.inject_storm(),
             Kind::LostResume => self.inject_lost_resume(),
+            Kind::RepeatedResume => self.inject_repeated_resume(),
             Kind::TornChange => self.inject_torn_change(),
             Kind::Drain => self.inject_drain(),
             Kind::MoveLeader => self.inject_move_leader(),

@@ -81,6 +81,7 @@ impl Kind {
                 | Kind::HandOver
                 | Kind::TornChange
                 | Kind::LostResume
+                | Kind::RepeatedResume
                 | Kind::MoveLeader
                 | Kind::EditLines
         )

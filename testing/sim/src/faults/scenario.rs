@@ -279,8 +279,15 @@ const GROWTH: &[(Kind, u32)] = &[
     (SlowDisk, 4),
 ];
 
-const LATE_CLIENTS: &[(Kind, u32)] =
-    &[(LostResume, 50), (ClientStall, 20), (StalledDisk, 15), (Isolate, 5), (Pause, 5), (Crash, 5)];
+const LATE_CLIENTS: &[(Kind, u32)] = &[
+    (LostResume, 50),
+    (RepeatedResume, 25),
+    (ClientStall, 20),
+    (StalledDisk, 15),
+    (Isolate, 5),
+    (Pause, 5),
+    (Crash, 5),
+];
 
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {

@@ -1,7 +1,9 @@
-//! After a session has moved to another connection, requests on the old one are not applied, and the old one shows no
+//! Once a resume is answered, no request of an earlier connection is applied, whenever it was sent. The old connection shows no
 //! later state (invariants 5a and 6; ZooKeeper: SESSIONMOVED).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ostler_types::SessionId;
 
 use super::model::Session;
 use super::{CheckResult, violation};
@@ -11,6 +13,8 @@ use crate::client::RequestTag;
 pub(crate) struct Moved {
     /// Requests sent on an old connection after the session had moved.
     forbidden: BTreeSet<RequestTag>,
+    /// The newest connection on which each client has received a ConnectResponse for a session.
+    answered: BTreeMap<(usize, SessionId), u32>,
     pub(crate) checks: u64,
     /// Number of logged writes from an old connection.
     pub(crate) voids: u64,
@@ -23,8 +27,19 @@ impl Moved {
         self.checks += 1;
     }
 
-    /// Checks a request that appears in the history.
-    pub(crate) fn applied(&mut self, mark: RequestTag, zxid: i64) -> CheckResult {
+    /// Records the response to the handshake of the connection that `mark` names.
+    pub(crate) fn answered(&mut self, session: SessionId, mark: RequestTag) {
+        self.answered.insert((mark.client, session), mark.connection);
+    }
+
+    /// Checks a request that the first server has just applied.
+    pub(crate) fn applied(&mut self, session: SessionId, mark: RequestTag, zxid: i64) -> CheckResult {
+        if let Some(newest) = self.answered.get(&(mark.client, session)).filter(|&&it| it > mark.connection) {
+            return violation!(
+                Moved,
+                "request {mark:?} is applied with {zxid:#x} after the resume on connection {newest} was answered"
+            );
+        }
         if self.forbidden.contains(&mark) {
             return violation!(
                 Moved,

@@ -731,6 +731,9 @@ impl World {
                 let result = self.check_session_service(socket, &bytes);
                 self.check(result);
             }
+            if self.sockets[socket].replies.sent(&bytes) {
+                self.promises.expiry.may_live(self.sockets[socket].session, self.now);
+            }
             self.server_sends(socket, bytes);
         }
         if let Some(closed) = closed {

@@ -2,6 +2,7 @@
 //! ordered and delayed, and possibly slow, reset or silently blocked.
 
 mod links;
+mod replies;
 mod send_queue;
 mod sockets;
 

@@ -90,6 +90,7 @@ pub(crate) struct Socket {
     pub(crate) first_arrival: Option<Micros>,
     /// Set once the server has sent anything.
     pub(crate) is_answered: bool,
+    pub(crate) replies: super::replies::Replies,
     to_server: Pipe,
     to_client: Pipe,
 }
@@ -188,6 +189,7 @@ impl World {
             is_displaced: false,
             first_arrival: None,
             is_answered: false,
+            replies: Default::default(),
             timeout_ms: None,
             to_server: Pipe::default(),
             to_client: Pipe::default(),

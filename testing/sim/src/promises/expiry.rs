@@ -176,7 +176,8 @@ impl Expiry {
         Ok(())
     }
 
-    /// Records that a server has evidence that a session's client is alive.
+    /// Records that a server has input from a session's client, or has sent it a reply. The client is active while it waits for one
+    /// (`semantics.md`, "Liveness"). The wait alone does not count here, so that a request that is never answered is found.
     pub(crate) fn may_live(&mut self, session: SessionId, now: Micros) {
         self.signs.entry(session).or_default().at = now;
     }

@@ -221,6 +221,11 @@ impl Core {
     pub fn tick(&mut self, now: MonoTime) {
         self.measure_state();
         self.replicator.tick();
+        let limits =
+            || failover::backoff_limits(&self.replica.state().read(), &self.lease, &self.settings.expiry);
+        if let Some(timeouts) = self.replicator.update_backoff(limits) {
+            self.effects.notice(CoreNotice::ElectionBackoff(self.lease.shortest() * timeouts));
+        }
         self.lease.set_election_tick(self.replicator.election_tick());
         self.backlog_pressure.observe(proposer::is_held_by_own_disk(&self.replicator));
         self.leave_stalled_disk(now);

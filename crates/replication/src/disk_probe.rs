@@ -74,27 +74,41 @@ impl DiskProbe {
 }
 
 impl Replicator {
-    /// Starts a probe if one is due, and keeps the election timer from expiring while it is too early. Call before each tick of the library.
+    /// Starts a probe if one is due, and keeps the election timer from expiring while it is too early, for the disks or for the
+    /// [backoff](crate::election_backoff). Call before each tick of the library.
     pub(crate) fn postpone_election(&mut self) {
         let timeout = self.settings.election_ticks as u64;
-        let silence = self.last_contact().map_or(0, |at| self.ticks() - at);
-        let (election_tick, probe) = (self.election_tick(), &mut self.disk_probe);
-        if silence < (timeout + self.settings.heartbeat_ticks as u64).div_ceil(2)
-            || self.backlog.is_out_of_space
-        {
+        let is_missed = self.is_leader_missed();
+        // The timer needs up to one more timeout afterwards.
+        let (earliest, probe) = (self.silence() + timeout * self.election_tick(), &mut self.disk_probe);
+        let mut wait = 0;
+        if !is_missed || self.backlog.is_out_of_space {
             probe.write = Write::None;
-            return probe.samples.clear();
-        }
-        let wait =
-            probe.samples.iter().map(|took| ELECTION_FSYNCS * took).fold(MAX_TIMEOUTS * timeout, u64::min);
-        // The timer needs up to one more timeout afterwards. Below its minimum, the library also ignores other candidates.
-        if silence + timeout * election_tick < wait {
-            if probe.write == Write::None && probe.samples.len() < SAMPLES {
+            probe.samples.clear();
+        } else {
+            wait = probe
+                .samples
+                .iter()
+                .map(|took| ELECTION_FSYNCS * took)
+                .fold(MAX_TIMEOUTS * timeout, u64::min);
+            if earliest < wait && probe.write == Write::None && probe.samples.len() < SAMPLES {
                 probe.write = Write::Wanted;
             }
+        }
+        // Below the timer's minimum, the library also ignores other candidates.
+        if is_missed && earliest < wait.max(self.backoff.wait) {
             let elapsed = &mut self.node.raft.election_elapsed;
             *elapsed = self.settings.election_ticks.saturating_sub(2).min(*elapsed);
         }
+    }
+
+    /// Whether a voter has missed several heartbeats of its leader, or a leader the responses of a quorum.
+    pub(crate) fn is_leader_missed(&self) -> bool {
+        self.silence() >= (self.settings.election_ticks + self.settings.heartbeat_ticks).div_ceil(2) as u64
+    }
+
+    fn silence(&self) -> u64 {
+        self.last_contact().map_or(0, |at| self.ticks() - at)
     }
 
     /// Returns the last contact of a voter with its leader, or of a leader with a quorum.

@@ -27,6 +27,7 @@ mod backlog;
 mod catch_up;
 mod commit_notice;
 mod disk_probe;
+mod election_backoff;
 mod election_timeout;
 mod entry;
 mod flow;
@@ -41,12 +42,14 @@ use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 use backlog::Backlog;
 use catch_up::CatchUps;
 use disk_probe::DiskProbe;
+use election_backoff::ElectionBackoff;
 use election_timeout::ElectionTiming;
 use entry::from_raft;
 use flow::Flow;
 use log_view::LogView;
 
 pub use catch_up::{LogRead, LogReadOutcome};
+pub use election_backoff::BackoffLimits;
 pub use entry::{EntryError, EntryKind, LogEntry, MembershipEntry, Step};
 pub use message::{MessageError, PeerMessage, SnapshotOffer};
 
@@ -229,6 +232,7 @@ pub struct Replicator {
     broadcast_commit_index: u64,
     timing: ElectionTiming,
     disk_probe: DiskProbe,
+    backoff: ElectionBackoff,
 }
 
 impl Settings {
@@ -296,6 +300,7 @@ impl Replicator {
             broadcast_commit_index: 0,
             timing: ElectionTiming::default(),
             disk_probe: DiskProbe::default(),
+            backoff: ElectionBackoff::default(),
         };
         replicator.set_election_timeout();
         Ok(replicator)
@@ -313,6 +318,7 @@ impl Replicator {
 
     /// Reports that the leader's process has exited, which allows an election before the leader's lease expires.
     pub fn leader_exited(&mut self) {
+        self.backoff.is_due_to_silence = false;
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
         self.set_election_timeout();
@@ -669,6 +675,7 @@ impl Replicator {
 
     /// Transfers leadership to the voter `node`. The transfer may fail, and is aborted after an election timeout.
     pub fn transfer_leadership(&mut self, node: NodeId) {
+        self.backoff.is_due_to_silence = false;
         self.node.transfer_leader(node.0);
     }
 

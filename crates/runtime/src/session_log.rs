@@ -92,6 +92,11 @@ pub fn news(news: &CoreNotice) {
             "this server stalled: the machine was suspended or is overloaded; the stall does not count \
              towards session timeouts"
         ),
+        CoreNotice::ElectionBackoff(Millis(timeout_ms)) => tracing::info!(
+            timeout_ms,
+            "a silent leader was replaced; the election timeout is longer for a while, so that repeated pauses cannot \
+             keep dead clients' sessions from expiring"
+        ),
         CoreNotice::ExpiryAlarm(Some(ExpiryAlarm { sessions, of, longest_silence_ms })) => tracing::error!(
             sessions,
             of,

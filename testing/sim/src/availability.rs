@@ -11,6 +11,10 @@ const SECOND: Micros = 1_000_000;
 const POLL_US: Micros = 5_000;
 /// Downtime of the failed server.
 const AWAY: Micros = 3 * SECOND;
+/// A backoff is counted in ticks, which may be late by one part in this many.
+const DRIFT_PART: Micros = 50;
+/// A backoff lasts for up to two more election timeouts.
+const BACKOFF_SLACK_US: Micros = 2 * SECOND;
 
 impl World {
     /// Fails one server, if the ensemble is healthy, and checks how long writes are unavailable.
@@ -21,11 +25,17 @@ impl World {
             }
             self.run_until(self.now + SECOND);
         }
-        let Some(leader) = self.leader().filter(|_| self.is_well()) else { return };
+        if !self.is_well() {
+            return;
+        }
         // In this scenario a server may close connections only when it exits.
         let is_gentle = self.options.scenario == Scenario::LeaderChanges;
         let losses: &[Loss] = if is_gentle { &[Loss::Process, Loss::Stop] } else { Loss::ALL };
         let loss = self.random.pick(losses);
+        if matches!(loss, Loss::Host | Loss::Pause | Loss::Links) {
+            self.outlast_backoff();
+        }
+        let Some(leader) = self.leader().filter(|_| self.is_well()) else { return };
         self.note(format_args!("{loss:?} of s{} is lost", leader + 1));
         let lost = self.lose(loss, leader);
         if loss == Loss::All {
@@ -39,6 +49,17 @@ impl World {
         }
         let result = self.promises.available.check(loss, self.options.servers, longest);
         self.check(result);
+    }
+
+    /// Waits without load for as long as the manual lets the backoff of earlier elections last.
+    fn outlast_backoff(&mut self) {
+        let Some(timeout) = self.backoff_timeout else { return };
+        let duration = timeout * u64::from(200 + self.servers[0].bounds.expiry.jitter_percent) / 100;
+        let since = self.steady_since().max(self.promises.expiry.led_since());
+        self.is_quiet = true;
+        self.run_until(self.now.max(since + duration + duration / DRIFT_PART + BACKOFF_SLACK_US));
+        self.is_quiet = false;
+        self.run_until(self.now + SECOND);
     }
 
     /// Returns whether there has been no fault for a while, and every server has the normal election timeout.

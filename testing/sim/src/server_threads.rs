@@ -320,6 +320,12 @@ impl World {
                 self.fail(format!("server {} wrongly considers itself removed", server + 1))
             }
             CoreNotice::Stalled(_) => self.rare("stalls credited"),
+            CoreNotice::ElectionBackoff(_) => {
+                let timeouts = self.promises.model.sessions.values().filter(|row| row.end.is_none());
+                let longest = timeouts.map(|row| Micros::from(row.timeout_ms) * 1_000).max();
+                self.backoff_timeout = self.backoff_timeout.max(longest);
+                self.rare("election backoffs");
+            }
             CoreNotice::ExpiryAlarm(_) => self.rare("alarms of mass expiry"),
             CoreNotice::ClockAlarm(_) => self.rare("clock alarms"),
             CoreNotice::DiskStalled { .. } => self.rare("stuck disks of leaders"),

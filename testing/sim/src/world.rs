@@ -133,6 +133,8 @@ pub(crate) struct World {
     pub(crate) failure: Option<Violation>,
     /// The largest factor by which servers slowed their elections down.
     pub(crate) slowness: u64,
+    /// The longest timeout of the sessions that existed when a server began an election backoff.
+    pub(crate) backoff_timeout: Option<Micros>,
     /// Arrival time, at the client's machine, of the data being read.
     pub(crate) arrived: Micros,
     /// Set after the fault phase, when all faults are repaired.
@@ -190,6 +192,7 @@ impl World {
             is_new_ensemble: false,
             failure: None,
             slowness: 1,
+            backoff_timeout: None,
             arrived: 0,
             is_calm: false,
             is_quiet: false,

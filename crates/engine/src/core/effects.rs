@@ -80,6 +80,8 @@ pub enum CoreNotice {
     /// This server is the leader and stalled for this many milliseconds. The stall does not count against session
     /// timeouts.
     Stalled(Millis),
+    /// A silent leader has been replaced. The next one may be silent for about this long.
+    ElectionBackoff(Millis),
     /// This server is the leader and a large share of all sessions is about to expire. `None` clears the alarm.
     ExpiryAlarm(Option<ExpiryAlarm>),
     /// This server is the leader and its wall clock is this many milliseconds ahead of the majority's. Entries are

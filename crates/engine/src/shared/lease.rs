@@ -111,6 +111,10 @@ impl Lease {
         self.election_ms
     }
 
+    pub(crate) fn sync_limit(&self) -> Millis {
+        self.sync_limit
+    }
+
     /// Returns the time without contact after which the cause is more than a change of leader.
     fn longest_failover(&self) -> Millis {
         3 * self.longest_election()

@@ -120,6 +120,28 @@ fn after_a_restart_a_session_has_its_whole_timeout_again() {
 }
 
 #[test]
+fn repeated_short_pauses_do_not_keep_a_dead_session() {
+    let (timeout, period, pause) = (seconds(10), seconds(10), millis(1_500));
+    let faults: [fn(&mut Script, Duration); 3] = [
+        |run, pause| run.pause(run.leader(), pause),
+        |run, pause| run.isolate(run.leader(), pause),
+        |run, pause| run.servers().into_iter().for_each(|server| run.isolate(server, pause)),
+    ];
+    for fault in faults {
+        run(3, |run| {
+            let [dead, live] = [(); 2].map(|()| run.open(&run.servers(), timeout));
+            run.disconnect(dead, 5 * timeout);
+            run.wait(timeout - SLACK);
+            for _ in 0..4 {
+                fault(run, pause);
+                run.wait(period);
+            }
+            assert!(!run.is_alive(dead) && run.is_alive(live));
+        });
+    }
+}
+
+#[test]
 fn an_isolated_server_stops_serving_before_its_sessions_expire() {
     run(3, |run| {
         let server = run.followers()[0];

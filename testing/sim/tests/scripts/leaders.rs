@@ -42,6 +42,47 @@ fn a_resume_that_an_election_can_lose_is_not_answered() {
     });
 }
 
+/// Freezes the leader, and returns the time until another is elected.
+fn failover(run: &mut Script) -> Duration {
+    let (leader, elected) = (run.leader(), run.led_since());
+    run.pause(leader, seconds(11));
+    let took = run.time_until("an election", |run| run.led_since() > elected);
+    run.wait(seconds(12) - took);
+    took
+}
+
+#[test]
+fn each_silent_leader_doubles_the_wait_for_the_next_until_one_has_lasted() {
+    let timeout = seconds(30);
+    run(3, |run| {
+        run.open(&run.servers(), timeout);
+        for longest in [800, 1_600, 3_200, 6_400, 9_600, 9_600].map(millis) {
+            let took = failover(run);
+            assert!((longest - millis(500)..longest + millis(250)).contains(&took), "{took:?}");
+        }
+        run.wait(2 * timeout + seconds(1));
+        assert!(failover(run) < millis(900));
+    });
+}
+
+#[test]
+fn an_exit_of_the_leader_neither_starts_a_backoff_nor_waits_for_one() {
+    let exit = |run: &mut Script| {
+        let (leader, elected) = (run.leader(), run.led_since());
+        run.kill(leader);
+        let took = run.time_until("an election", |run| run.led_since() > elected);
+        assert!(took < millis(200), "{took:?}");
+        run.start(leader);
+        run.wait(seconds(3));
+    };
+    run(3, |run| {
+        run.open(&run.servers(), seconds(30));
+        exit(run);
+        assert!(failover(run) < millis(900));
+        exit(run);
+    });
+}
+
 #[test]
 fn a_short_silence_on_slow_disks_causes_no_election_and_no_disconnect() {
     let faults: [fn(&mut Script); 2] = [

@@ -1,0 +1,54 @@
+//! Waits longer for a silent leader after each election that silence has caused (invariant 8g). All times are in ticks.
+//!
+//! An election restarts the timeout of every session. If each short pause caused one, a dead client's session would never expire.
+//! Each node counts for itself. A node that waits also refuses its vote, so a majority of them is enough.
+
+use crate::Replicator;
+
+/// The bounds of a backoff, in multiples of the longest configured election timeout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackoffLimits {
+    /// The longest wait.
+    pub wait: u64,
+    /// The time for which one leader must be in contact before the backoff ends.
+    pub duration: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ElectionBackoff {
+    /// The silence that causes no election, or 0.
+    pub(crate) wait: u64,
+    /// Whether the end of the current leadership, if it came now, would be due to silence.
+    pub(crate) is_due_to_silence: bool,
+    /// The last term with a known leader.
+    term: u64,
+    /// The time in contact with the leader of that term, and the one at which the backoff ends.
+    contact: u64,
+    duration: u64,
+}
+
+impl Replicator {
+    /// Extends or ends the backoff. Call this on every tick. Returns the new wait, in longest election timeouts, if it was extended.
+    pub fn update_backoff(&mut self, limits: impl FnOnce() -> BackoffLimits) -> Option<u64> {
+        self.leader()?;
+        let unit = 2 * self.settings.election_ticks as u64;
+        let (term, usual) = (self.node.raft.term, unit * self.election_tick());
+        let is_silent = self.is_leader_missed();
+        // A paused leader notices no silence, only that it was deposed without having transferred its leadership.
+        let is_due_to_silence = if self.is_leader() { self.may_propose() } else { is_silent };
+        let backoff = &mut self.backoff;
+        let was_silence = std::mem::replace(&mut backoff.is_due_to_silence, is_due_to_silence);
+        if std::mem::replace(&mut backoff.term, term) == term {
+            backoff.contact += u64::from(!is_silent);
+            if backoff.contact > backoff.duration {
+                backoff.wait = 0;
+            }
+            return None;
+        }
+        backoff.contact = 0;
+        let limits = was_silence.then(limits)?;
+        backoff.wait = (2 * backoff.wait.max(usual)).min(limits.wait * unit);
+        backoff.duration = limits.duration * unit;
+        (backoff.wait > usual).then_some(backoff.wait / unit)
+    }
+}

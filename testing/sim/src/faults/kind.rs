@@ -101,6 +101,8 @@ named! {
         LostResume = "lost-resume",
         /// A client resumes twice on a leader that cannot commit, and then on a new majority; the old leader returns.
         RepeatedResume = "repeated-resume",
+        /// The leader, a server, all servers or their links pause for up to a quarter of every 4 to 10 s, while clients die.
+        Periodic = "periodic",
     }
 }
 

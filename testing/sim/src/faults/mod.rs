@@ -12,6 +12,7 @@ mod lost_resume;
 mod maintenance;
 mod named;
 mod network;
+mod periodic;
 mod pressure;
 mod processes;
 mod repeated_resume;
@@ -80,6 +81,10 @@ pub(crate) enum Fault {
     ResumeAgain { client: usize },
     /// Remove all servers that know of both, and send a third.
     ResumeElsewhere { client: usize, leader: usize },
+    /// Begin the next period of a periodic fault.
+    Repeat(periodic::Periodic),
+    /// End a client for the rest of the faults.
+    ClientDies,
     /// End a drain.
     Undrain { server: usize },
     /// Give a server the lines of an edit.
@@ -352,6 +357,8 @@ impl World {
             }
             Fault::ResumeAgain { client } => self.resume_again(client),
             Fault::ResumeElsewhere { client, leader } => self.resume_elsewhere(client, leader),
+            Fault::Repeat(periodic) => self.repeat(periodic),
+            Fault::ClientDies => self.client_dies(),
             Fault::PollTornChange => self.poll_torn_change(),
             Fault::Undrain { server } => self.send_to_core(server, CoreMessage::SetDrained(false)),
             Fault::Flood { client, socket } => self.flood(client, socket),
@@ -493,6 +500,7 @@ impl World {
             Kind::Storm => self.inject_storm(),
             Kind::LostResume => self.inject_lost_resume(),
             Kind::RepeatedResume => self.inject_repeated_resume(),
+            Kind::Periodic => self.inject_periodic(),
             Kind::TornChange => self.inject_torn_change(),
             Kind::Drain => self.inject_drain(),
             Kind::MoveLeader => self.inject_move_leader(),

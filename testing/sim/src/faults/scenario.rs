@@ -70,6 +70,8 @@ named! {
         Growth = "growth",
         /// Clients return around their timeout, while disks stall and the servers that have answered them fail.
         LateClients = "late-clients",
+        /// Servers or their links pause briefly at regular intervals, and clients die.
+        PeriodicFaults = "periodic-faults",
     }
 }
 
@@ -289,6 +291,9 @@ const LATE_CLIENTS: &[(Kind, u32)] = &[
     (Crash, 5),
 ];
 
+const PERIODIC_FAULTS: &[(Kind, u32)] =
+    &[(Periodic, 70), (ClientReset, 10), (ClientMove, 10), (ClientStall, 10)];
+
 /// A random mix.
 fn swarm(random: &mut Random) -> Mix {
     let mut weights = BTreeMap::new();
@@ -330,9 +335,9 @@ impl Scenario {
         }
     }
 
-    /// Returns whether the scenario can run under pressure. The checkers of leader-changes rely on one fault at a time.
+    /// Returns whether the scenario can run under pressure. The checkers of leader-changes and periodic-faults rely on one fault at a time.
     pub fn supports_pressure(self) -> bool {
-        !matches!(self, Scenario::Calm | Scenario::LeaderChanges)
+        !matches!(self, Scenario::Calm | Scenario::LeaderChanges | Scenario::PeriodicFaults)
     }
 
     /// Returns the scenario's faults: random for a swarm, otherwise fixed.
@@ -366,6 +371,7 @@ impl Scenario {
             Scenario::Backups => mix(BACKUPS, (SECOND / 4, 3 * SECOND), 30),
             Scenario::EditedLines => mix(EDITED_LINES, (SECOND / 2, 5 * SECOND), 15),
             Scenario::LateClients => mix(LATE_CLIENTS, (SECOND, 6 * SECOND), 20),
+            Scenario::PeriodicFaults => mix(PERIODIC_FAULTS, (SECOND, 6 * SECOND), 0),
             Scenario::Growth => mix(GROWTH, (SECOND / 4, 3 * SECOND), 30),
         }
     }
@@ -434,7 +440,7 @@ impl Scenario {
             | Scenario::NoQuorum
             | Scenario::Continents
             | Scenario::Swarm => 60_000,
-            Scenario::SlowDisks => 90_000,
+            Scenario::SlowDisks | Scenario::PeriodicFaults => 90_000,
             _ => 30_000,
         }
     }

@@ -1,6 +1,6 @@
 //! No session expires before its client has been silent for its timeout, not counting stalls of the leader (invariants
 //! 8c and 8d). An ended session is served no longer than the lease, and no live session is reported as expired (8b). A
-//! session whose client has disappeared does expire.
+//! session whose client has disappeared does expire, also if short faults repeat (8g).
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,8 @@ const LONG_US: Micros = 1_500_000;
 const IN_FLIGHT_US: Micros = 3_000_000;
 /// Without faults, an expired session ends within this time after its deadline.
 const END_US: Micros = 1_000_000;
+/// Under periodic faults, a silent session ends within this many timeouts, or periods if those are longer.
+const PERIODIC_TIMEOUTS: u64 = 5;
 
 /// Time since a client's last activity, and the part of it in which the leader was stalled.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,8 @@ pub(crate) struct Expiry {
     signs: BTreeMap<SessionId, LastActivity>,
     /// The latest start of a fault-free period that any poll has seen.
     steady_since: Micros,
+    /// The start and the period of the periodic faults.
+    periodic: Option<(Micros, Micros)>,
     /// Time of each client's last activity at a server that was allowed to serve it.
     heard: BTreeMap<SessionId, Micros>,
     /// When the first server applied the creation of a session. A client's first silence starts there.
@@ -188,6 +192,15 @@ impl Expiry {
         self.steady_since = self.steady_since.max(now);
     }
 
+    /// Records that a fault begins to repeat. It leaves a quorum available for at least three quarters of each period.
+    pub(crate) fn periodic_faults_begin(&mut self, period: Micros, now: Micros) {
+        self.periodic = Some((now, period));
+    }
+
+    pub(crate) fn has_periodic_faults(&self) -> bool {
+        self.periodic.is_some()
+    }
+
     /// Checks that no session remains whose client has been silent beyond every grace period. Servers and network have
     /// had no faults since `steady_since`. Slow disks, latency and settings delay the expiry by `delay`.
     pub(crate) fn look(
@@ -205,8 +218,11 @@ impl Expiry {
             }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
             let granted = timeout + (timeout / 3).max(ELECTION_MS.get() * 1_000);
-            if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US + delay
-            {
+            let steady = sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US;
+            let periodic = self.periodic.map_or(Micros::MAX, |(since, period)| {
+                sign.at.max(since) + PERIODIC_TIMEOUTS * timeout.max(period)
+            });
+            if now > steady.min(periodic) + delay {
                 return violation!(
                     Expiry,
                     "session {session} (timeout {} ms) still exists {} ms after its client's last activity",

@@ -1389,8 +1389,7 @@ impl Core {
             is_full: self.replicator.is_backlog_full(),
             has_pressure: self.backlog_pressure.is_present(),
         };
-        let is_draining = self.disk_space.update(is_full, backlog, &self.peers, &mut self.effects, now);
-        self.lease.set_out_of_space(is_draining).then_some(is_draining)
+        self.disk_space.update(is_full, backlog, &self.peers, &self.lease, &mut self.effects, now)
     }
 
     pub fn space_elsewhere(&self) -> SpaceElsewhere {

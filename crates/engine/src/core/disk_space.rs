@@ -13,6 +13,7 @@ use ostler_types::time::{Millis, MonoTime};
 use super::effects::Effects;
 use super::peers::Peers;
 use super::shortage::Shortage;
+use crate::Lease;
 use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 /// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.
@@ -46,7 +47,6 @@ pub(super) struct DiskSpace {
     /// Time since which this server has been full while a quorum had space.
     full_alone_since: Option<MonoTime>,
     full_voter_in_quorum: Option<NodeId>,
-    is_draining: bool,
 }
 
 impl DiskSpace {
@@ -54,15 +54,17 @@ impl DiskSpace {
         self.shortage.record_report(node, is_full, now);
     }
 
-    /// Reports whether this server's log is out of space. Returns whether the server must drain.
+    /// Reports whether this server's log is out of space. Starts or ends the draining in `lease`, and returns the new state if
+    /// it has changed.
     pub(super) fn update(
         &mut self,
         is_full: bool,
         backlog: Backlog,
         peers: &Peers,
+        lease: &Lease,
         effects: &mut Effects,
         now: MonoTime,
-    ) -> bool {
+    ) -> Option<bool> {
         if self.shortage.should_report(is_full, now) {
             effects.broadcast(peers.up_with(DISK_REPORT_VERSION), &PeerFrame::Disk { is_full });
         }
@@ -86,8 +88,8 @@ impl DiskSpace {
             _ => SpaceElsewhere::No,
         };
         let is_due = self.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS);
-        self.is_draining = is_due && (self.is_draining || backlog.is_full);
-        self.is_draining
+        let is_draining = is_due && (lease.is_out_of_space() || backlog.is_full);
+        lease.set_out_of_space(is_draining).then_some(is_draining)
     }
 
     pub(super) fn elsewhere(&self) -> SpaceElsewhere {

@@ -131,7 +131,7 @@ impl Frontend {
             match self.reply_at_once(cx, request, ReplyForm::Single, Some(&query), ReadCursor::default()) {
                 Attempt::Done(result) => result,
                 Attempt::Long { may_be_cached } => {
-                    return self.read_large(cx, request, &query, may_be_cached);
+                    return self.read_large(cx, request, &query, watching, may_be_cached);
                 }
             };
         // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
@@ -151,21 +151,25 @@ impl Frontend {
         cx: &RequestContext<'_>,
         request: &ClientRequest<'_>,
         query: &Query<'_>,
+        watching: Option<&Read<'_>>,
         may_be_cached: bool,
     ) -> Result<(), Stop> {
+        let long_reply =
+            |settings| Stop::LongReply(Box::new(Outline::of_query(request.operation, query, settings)));
+        if !may_be_cached {
+            return Err(long_reply(&self.settings));
+        }
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, ReplyForm::Single);
         let may_share = connection.can_share_output() && connection.output.reserved() == 0;
         let output = (&mut connection.output, may_share);
-        if may_be_cached
-            && let Some(length) =
-                ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
-        {
-            self.set_watch(cx.id, query.as_read().filter(|read| read.wants_watch()), Ok(()));
-            self.record_reply(cx, request, length);
-            return Ok(());
-        }
-        Err(Stop::LongReply(Box::new(Outline::of_query(request.operation, query, &self.settings))))
+        let Some(length) = ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
+        else {
+            return Err(long_reply(&self.settings));
+        };
+        self.set_watch(cx.id, watching, Ok(()));
+        self.record_reply(cx, request, length);
+        Ok(())
     }
 
     #[inline(always)]

@@ -184,7 +184,7 @@ impl Connection {
             && self.end.is_none()
             && std::mem::take(&mut resumable.owes_progress)
         {
-            let zxid = resumable.replay.as_ref().map_or(published, |replay| replay.position);
+            let zxid = self.replay_position().unwrap_or(published);
             let (is_keeper, is_linearizable) = (self.keeper.is_recognised(), self.is_linearizable);
             let traits = Traits { is_keeper, is_linearizable, queries_outcomes: self.retains_outcomes };
             Notice::Progress { zxid, traits }.encode(self.output.bytes());

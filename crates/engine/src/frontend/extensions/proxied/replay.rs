@@ -74,7 +74,12 @@ impl Connection {
 
     /// The zxid of replies while reads are served from an earlier state.
     pub(in crate::frontend) fn replayed_read_zxid(&self) -> Option<Zxid> {
-        self.replay().filter(|replay| replay.reads.is_some()).map(|replay| replay.position)
+        self.replay()?.reads.as_ref().and(self.replay_position())
+    }
+
+    /// The zxid up to which a replay has sent the events.
+    pub(super) fn replay_position(&self) -> Option<Zxid> {
+        Some(self.replay()?.position)
     }
 
     pub(super) fn replay(&self) -> Option<&Replay> {
@@ -136,7 +141,7 @@ impl Frontend {
             Ok(false) => return Err(Stop::Wait(Wait::Command)),
             Err(error) => self.connections[id].reply_error(ErrorBody::None, xid, Zxid::ZERO, error),
         }
-        let zxid = self.connections[id].replay().map_or(state.last_zxid(), |replay| replay.position);
+        let zxid = self.connections[id].replay_position().unwrap_or(state.last_zxid());
         self.answered(id, OpCode::GetData, xid, zxid, cx.received, cx.now);
         Ok(())
     }
@@ -197,7 +202,7 @@ impl Frontend {
             }
         }
         let connection = &mut self.connections[id];
-        let zxid = connection.replay().map_or(state.last_zxid(), |replay| replay.position);
+        let zxid = connection.replay_position().unwrap_or(state.last_zxid());
         // A position means nothing in another ensemble, which a successor session may have reached.
         let ensemble = self.proxies.support.ensemble.to_be_bytes();
         let has_ensemble = matches!(step, ReplayStep::Progress | ReplayStep::From(_));

@@ -221,6 +221,10 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::LateRequestAnswered), Promise::Timeout, Scenario::LateClients),
     bug(Plant::Inside(Planted::StaleList), Promise::View, Scenario::Calm),
     bug(Plant::Inside(Planted::SubtreeUnannounced), Promise::Watches, Scenario::Calm),
+    bug(Plant::Inside(Planted::ResumeAnsweredEarly), Promise::Moved, Scenario::LateClients),
+    bug(Plant::Inside(Planted::EventRenewsSession), Promise::Expiry, Scenario::Calm),
+    bug(Plant::Inside(Planted::RequestUnanswered), Promise::Expiry, Scenario::Churn),
+    bug(Plant::Inside(Planted::NoElectionBackoff), Promise::Expiry, Scenario::PeriodicFaults),
 ];
 
 /// Bugs that need a coincidence. They serve as a benchmark for the search.
@@ -265,7 +269,9 @@ impl Bug {
     pub fn clean(&self, seed: u64) -> Options {
         let new = Options::new(seed);
         let Bug { scenario, servers, programs, is_proxied, greedy, .. } = *self;
-        Options { scenario, servers, programs, is_proxied, greedy, faults_ms: FAULTS_MS, ..new }
+        // The bound under periodic faults is several of their periods.
+        let faults_ms = if scenario == Scenario::PeriodicFaults { scenario.faults_ms() } else { FAULTS_MS };
+        Options { scenario, servers, programs, is_proxied, greedy, faults_ms, ..new }
     }
 
     /// Returns the options of the same run with the bug.

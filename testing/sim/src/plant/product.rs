@@ -165,6 +165,14 @@ pub enum Planted {
     StaleList,
     /// A frontend is not woken for a change below a recursive watch.
     SubtreeUnannounced,
+    /// A resume that follows an uncommitted one is answered at once, and names the generation that the first would produce, as in 0.6.0.
+    ResumeAnsweredEarly,
+    /// An event that is sent to a client counts as its activity.
+    EventRenewsSession,
+    /// A request that has waited for a barrier is never answered, so its client waits for ever.
+    RequestUnanswered,
+    /// The election timeout does not grow after repeated silences.
+    NoElectionBackoff,
 }
 
 /// A set of bugs in the product's code.

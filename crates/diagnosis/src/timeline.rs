@@ -121,7 +121,7 @@ fn ended(end: &End) -> String {
     };
     if let Some(stalled_ms) = end.stalled_ms.filter(|&ms| ms > 0) {
         text.push_str(&format!(
-            ", of which {} did not count because the server stalled",
+            ", of which {} did not count because the server stalled or had no quorum",
             seconds(stalled_ms.into())
         ));
     }

@@ -345,6 +345,7 @@ impl Core {
     fn detect_stall(&mut self, now: MonoTime) {
         match self.role.tasks_mut() {
             Some(leader) if self.replica.cursor().is_within_command() => leader.expiry.observe_suspended(now),
+            Some(leader) if self.replicator.lacks_quorum() => leader.expiry.observe_without_quorum(now),
             Some(leader) => leader.expiry.observe(now),
             None => {}
         }

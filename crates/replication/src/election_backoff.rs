@@ -1,7 +1,7 @@
 //! Waits longer for a silent leader after each election that silence has caused (invariant 8g). All times are in ticks.
 //!
 //! An election restarts the timeout of every session. If each short pause caused one, a dead client's session would never expire.
-//! Each node counts for itself. A node that waits also refuses its vote, so a majority of them is enough.
+//! Each node counts for itself. One that waits also refuses its vote, so it delays every election that needs it.
 
 use crate::Replicator;
 
@@ -20,24 +20,37 @@ pub(crate) struct ElectionBackoff {
     pub(crate) wait: u64,
     /// Whether the end of the current leadership, if it came now, would be due to silence.
     pub(crate) is_due_to_silence: bool,
-    /// The last term with a known leader.
+    /// The last term with a known leader, and whether that was this node.
     term: u64,
+    has_led: bool,
+    /// Whether this node leads, and had missed its quorum at the last tick.
+    lacks_quorum: bool,
     /// The time in contact with the leader of that term, and the one at which the backoff ends.
     contact: u64,
     duration: u64,
 }
 
 impl Replicator {
+    /// Whether this node leads, but misses the responses of a quorum. During a backoff, that can last for seconds.
+    #[inline]
+    pub fn lacks_quorum(&self) -> bool {
+        self.backoff.lacks_quorum
+    }
+
     /// Extends or ends the backoff. Call this on every tick. Returns the new wait, in longest election timeouts, if it was extended.
     pub fn update_backoff(&mut self, limits: impl FnOnce() -> BackoffLimits) -> Option<u64> {
+        let (is_leader, is_silent) = (self.is_leader(), self.is_leader_missed());
+        self.backoff.lacks_quorum = is_leader && is_silent;
         self.leader()?;
         let unit = 2 * self.settings.election_ticks as u64;
         let (term, usual) = (self.node.raft.term, unit * self.election_tick());
-        let is_silent = self.is_leader_missed();
         // A paused leader notices no silence, only that it was deposed without having transferred its leadership.
-        let is_due_to_silence = if self.is_leader() { self.may_propose() } else { is_silent };
+        let is_due_to_silence = if is_leader { self.may_propose() } else { is_silent };
         let backoff = &mut self.backoff;
         let was_silence = std::mem::replace(&mut backoff.is_due_to_silence, is_due_to_silence);
+        // A follower that was cut off during the election does not know what caused it.
+        let took_part =
+            std::mem::replace(&mut backoff.has_led, is_leader) || self.node.raft.vote != raft::INVALID_ID;
         if std::mem::replace(&mut backoff.term, term) == term {
             backoff.contact += u64::from(!is_silent);
             if backoff.contact > backoff.duration {
@@ -46,7 +59,7 @@ impl Replicator {
             return None;
         }
         backoff.contact = 0;
-        let limits = was_silence.then(limits)?;
+        let limits = (was_silence && took_part).then(limits)?;
         backoff.wait = (2 * backoff.wait.max(usual)).min(limits.wait * unit);
         backoff.duration = limits.duration * unit;
         (backoff.wait > usual).then_some(backoff.wait / unit)

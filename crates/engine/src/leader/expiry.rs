@@ -4,7 +4,8 @@
 //! * up to the time through which the session's server has processed its sockets. If that server's reports were
 //!   interrupted, a session that may still have a connection instead gets 4/3 of its timeout from the last report;
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
-//! * while this server was running: stalls of its event loop do not count against any session.
+//! * while this server was running and heard a quorum: stalls of its event loop, and outages that it survives as the leader, do not
+//!   count against any session.
 //!
 //! No session expires while a resume of it waits for its commit.
 //!
@@ -180,6 +181,8 @@ pub(crate) struct Expiry {
     stalled: Millis,
     /// Whether the newest stall lasts until the next iteration.
     is_stall_ongoing: bool,
+    /// Whether that stall is the lack of a quorum, which says nothing about this server's machine.
+    lacks_quorum: bool,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
@@ -205,6 +208,7 @@ impl Expiry {
             stalls: StallDetector::new(now),
             stalled: Millis::ZERO,
             is_stall_ongoing: false,
+            lacks_quorum: false,
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
@@ -368,8 +372,8 @@ impl Expiry {
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: MonoTime) {
-        let length = self.record_stall(now).map(Stall::length);
-        self.is_stall_ongoing = false;
+        let length = self.record_stall(now).map(Stall::length).filter(|_| !self.lacks_quorum);
+        (self.is_stall_ongoing, self.lacks_quorum) = (false, false);
         self.long_stall = length.filter(|&length| length > LONG_STALL_MS).or(self.long_stall);
     }
 
@@ -380,6 +384,15 @@ impl Expiry {
             self.record_stall(now);
             self.is_stall_ongoing = true;
         }
+    }
+
+    /// Records an iteration while the quorum is silent. No client can reconnect then either.
+    pub(crate) fn observe_without_quorum(&mut self, now: MonoTime) {
+        if !self.is_stall_ongoing {
+            self.stalls.record(Stall { began: self.stalls.due(), ended: now });
+        }
+        (self.is_stall_ongoing, self.lacks_quorum) = (true, true);
+        self.record_stall(now);
     }
 
     fn record_stall(&mut self, now: MonoTime) -> Option<Stall> {

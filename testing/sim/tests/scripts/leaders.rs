@@ -66,6 +66,34 @@ fn each_silent_leader_doubles_the_wait_for_the_next_until_one_has_lasted() {
 }
 
 #[test]
+fn an_outage_that_the_leader_survives_during_a_backoff_costs_no_session() {
+    run(3, |run| {
+        run.open(&run.servers(), seconds(30));
+        (0..4).for_each(|_| _ = failover(run));
+        let sessions: Vec<_> = run.servers().into_iter().map(|server| run.open(&[server], TIMEOUT)).collect();
+        let elected = run.led_since();
+        run.isolate(run.leader(), 2 * TIMEOUT);
+        run.wait(4 * TIMEOUT);
+        assert_eq!((run.led_since(), run.marks("stalls credited")), (elected, 0));
+        assert!(sessions.iter().all(|&session| run.is_connected(session)));
+    });
+}
+
+#[test]
+fn a_follower_that_has_missed_an_election_does_not_delay_the_next() {
+    run(5, |run| {
+        let (leader, followers) = (run.leader(), run.followers());
+        run.open(&[followers[1]], seconds(30));
+        run.isolate(followers[0], seconds(3));
+        run.wait(seconds(1));
+        run.kill(leader);
+        run.wait(seconds(10));
+        assert_eq!(run.marks("election backoffs"), 0);
+        run.start(leader);
+    });
+}
+
+#[test]
 fn an_exit_of_the_leader_neither_starts_a_backoff_nor_waits_for_one() {
     let exit = |run: &mut Script| {
         let (leader, elected) = (run.leader(), run.led_since());

@@ -13,7 +13,7 @@ pub struct Fence {
     /// The session may move only if no other connection has attached it since this generation, which was the proxy's. 0 sets no
     /// condition.
     pub since: Generation,
-    /// Whether the response may precede the attach. A proxy whose old connection still serves reads has no use for that.
+    /// Whether the response may precede the attach. Only proxies of releases 0.5 and 0.6 set this, and later servers ignore it.
     pub takes_early_response: bool,
 }
 
@@ -42,7 +42,7 @@ impl Fence {
 /// Follows a [`ReplyWindow`] if the server has checked a [`Fence`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fenced {
-    /// If set, the attach can still be lost. The progress notices have the position 0 until it is applied.
+    /// If set, the attach can still be lost. Only servers of releases 0.5 and 0.6 set this, if [`Fence::takes_early_response`] allows it.
     pub is_attaching: bool,
 }
 

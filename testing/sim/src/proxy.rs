@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use ostler_proxy::machine::{CloseReason, Event as RelayEvent, Relay, RelayOptions};
 use ostler_types::time::MonoTime;
-use ostler_wire::fence::Fenced;
 use ostler_wire::proxy::{MoveReason, Welcome};
 use ostler_wire::{frame, inquiry};
 
@@ -53,8 +52,6 @@ pub(crate) struct Proxy {
     losses: usize,
     /// Whether a direct client would have noticed the end of one since the session was last served.
     has_lost_connection: bool,
-    /// While the client's own resume is answered but not confirmed, the input that does not form a frame yet.
-    unconfirmed_input: Option<Vec<u8>>,
     /// The period in which the polls suggest a partition.
     cut_off: Range<Micros>,
 }
@@ -109,7 +106,6 @@ impl World {
             moving: None,
             losses: 0,
             has_lost_connection: false,
-            unconfirmed_input: None,
             cut_off: 0..0,
         };
         self.proxies.insert(local, proxy);
@@ -164,20 +160,14 @@ impl World {
         let is_candidate = proxy.is_candidate(socket);
         let receiver = if is_candidate { &mut proxy.candidate } else { &mut proxy.upstream };
         let Some(upstream) = receiver.as_mut().filter(|it| it.fails_at.is_none()) else { return };
-        proxy.unconfirmed_input.iter_mut().for_each(|input| input.extend_from_slice(bytes));
         if let Some(handshake) = &mut upstream.handshake {
             handshake.extend_from_slice(bytes);
             let response = handshake.strip_prefix(inquiry::CONFIRMED).unwrap_or(handshake);
             if let frame::Scan::Frame(payload) = frame::scan(response, usize::MAX) {
-                let is_early = Fenced::find(&response[payload.clone()]).is_some_and(|it| it.is_attaching);
-                if is_early && proxy.relay.session().is_none() {
-                    proxy.unconfirmed_input = Some(response[payload.end..].to_vec());
-                }
                 let generation = Welcome::find(&response[payload]).map(|it| it.generation.0 as usize);
                 (proxy.generation, upstream.handshake) = (generation.or(proxy.generation), None);
             }
         }
-        proxy.unconfirmed_input.take_if(justification::takes_confirmation);
         let was_attaching = proxy.relay.is_candidate_attaching();
         if is_candidate {
             proxy.relay.candidate_sent(bytes, now);

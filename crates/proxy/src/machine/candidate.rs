@@ -169,7 +169,7 @@ impl Relay {
         let Some(reason) = self.candidate.as_ref().map(|it| it.reason).filter(|_| self.may_move(now)) else {
             return self.candidate_closed(now);
         };
-        let request = self.connect_request(None, Some(reason), reason != MoveReason::Rebalanced);
+        let request = self.connect_request(None, Some(reason));
         if let Some(candidate) = &mut self.candidate {
             candidate.link.output.push(&request);
             candidate.sent = Some((self.traits, self.login.clone()));

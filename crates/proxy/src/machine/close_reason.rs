@@ -43,7 +43,7 @@ close_reasons! {
     PlainRelay, "plain_relay", "the server was lost, and it was read-only or does not support moving sessions";
     LoginLost, "login_lost", "the server was lost, and the client's identities cannot be restored";
     ReplyInterrupted, "reply_interrupted", "the server was lost within a reply or transaction that could not be held back";
-    RequestNotRepeatable, "request_not_repeatable", "the server was lost during a resume, a reconfig, an administrative write, or a request that could not be kept";
+    RequestNotRepeatable, "request_not_repeatable", "the server was lost during a reconfig, an administrative write, or a request that could not be kept";
     OutcomeUnknown, "outcome_unknown", "the server was lost, and the order of the unanswered writes cannot be reproduced";
     HistoryUnavailable, "history_unavailable", "no server has the events, replies or earlier state that the session needs to continue";
     RepeatedFailure, "repeated_failure", "several connections in a row failed at the same request";

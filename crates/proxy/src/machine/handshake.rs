@@ -68,12 +68,7 @@ impl Relay {
     }
 
     /// Returns the ConnectRequest for a new server connection. `ensemble` applies to the client's own, and `moved` to later ones.
-    pub(super) fn connect_request(
-        &self,
-        ensemble: Option<u64>,
-        moved: Option<MoveReason>,
-        takes_early_response: bool,
-    ) -> Vec<u8> {
+    pub(super) fn connect_request(&self, ensemble: Option<u64>, moved: Option<MoveReason>) -> Vec<u8> {
         let Some(Greeting::Connect(client)) = &self.greeting else { return Vec::new() };
         let mut request = ConnectRequest {
             protocol_version: 0,
@@ -99,7 +94,7 @@ impl Relay {
         request.encode(&mut frame);
         if let Some(hello) = hello {
             hello.append_to(&mut frame);
-            Fence { since: self.generation(), takes_early_response }.append_to(&mut frame);
+            Fence { since: self.generation(), takes_early_response: false }.append_to(&mut frame);
         }
         frame
     }
@@ -122,10 +117,13 @@ impl Relay {
             return self.server_closed(now);
         };
         let (welcome, fenced) = (Welcome::find(&payload), Fenced::find(&payload));
+        // Before a reload, an earlier release may have asked for a response ahead of the attach. That attach can still be lost.
+        if fenced.is_some_and(|fenced| fenced.is_attaching) {
+            return self.lose_server(MoveReason::ConnectionLost, now);
+        }
         // Ostler 0.4 checks no fence. Only the very next generation then proves that no other connection has had the session.
         let is_displaced =
             fenced.is_none() && welcome.is_some_and(|it| it.generation != self.generation().next());
-        self.link.is_attaching = fenced.is_some_and(|fenced| fenced.is_attaching);
         self.link.reply_window = ReplyWindow::find(&payload).map(|window| window.0 as usize);
         let timeout = Millis(u64::try_from(response.timeout_ms).unwrap_or(0));
         match (&self.session, welcome) {

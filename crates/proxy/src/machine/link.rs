@@ -54,9 +54,9 @@ pub(super) struct Link {
     pub(super) welcome: Option<Welcome>,
     /// `None` for Ostler 0.3, which also answers no inquiry and sends no keepalives.
     pub(super) reply_window: Option<usize>,
-    /// Set while the attach is answered but not applied. Its generation may then still go to another connection.
-    #[serde(default)]
-    pub(super) is_attaching: bool,
+    /// Set only in the saved state of releases 0.5 and 0.6, which accepted a response ahead of the attach.
+    #[serde(default, rename = "is_attaching", skip_serializing)]
+    pub(super) was_answered_early: bool,
     pub(super) input: Buffer,
     pub(super) output: Buffer,
     /// Length of the complete frames in `input` that are known to contain no progress notice.
@@ -88,7 +88,7 @@ impl Link {
             phase,
             welcome: None,
             reply_window: None,
-            is_attaching: false,
+            was_answered_early: false,
             input: Buffer::default(),
             output: Buffer::default(),
             scanned: 0,
@@ -197,7 +197,7 @@ impl Relay {
         debug_assert!(!self.has_server());
         self.link = Link::new(Phase::Handshake, now);
         self.attempts.count += 1;
-        let request = self.connect_request(ensemble, self.moving.as_ref().map(|moving| moving.reason), true);
+        let request = self.connect_request(ensemble, self.moving.as_ref().map(|moving| moving.reason));
         self.link.output.push(&request);
         self.advance(now);
     }
@@ -271,7 +271,7 @@ impl Relay {
 
     /// The newest generation that this relay is known to have had.
     pub(super) fn generation(&self) -> Generation {
-        let current = self.link.welcome.filter(|_| !self.link.is_attaching).map(|welcome| welcome.generation);
+        let current = self.link.welcome.map(|welcome| welcome.generation);
         current.or(self.session.as_ref().map(|session| session.generation)).unwrap_or_default()
     }
 
@@ -284,10 +284,7 @@ impl Relay {
         } else if matches!(self.login, Login::Incomplete) || !self.requests.knows_identities() {
             Some(CloseReason::LoginLost)
         } else {
-            let awaits_own_attach = self.link.is_attaching && self.link.is_serving();
-            (!self.requests.are_repeatable()
-                || self.session.is_some() && self.link.request_left > 0
-                || awaits_own_attach)
+            (!self.requests.are_repeatable() || self.session.is_some() && self.link.request_left > 0)
                 .then_some(CloseReason::RequestNotRepeatable)
         }
     }

@@ -133,7 +133,6 @@ impl Relay {
         let moves = match reason {
             "shutdown" => MoveReason::ServerStopped,
             "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
-            "attach_lost" => MoveReason::ConnectionLost,
             "moved" if self.is_candidate_attaching() || self.attempts.take_abandoned_handshake(now) => {
                 self.lose_server(MoveReason::ConnectionLost, now);
                 return Ok(());
@@ -163,7 +162,7 @@ impl Relay {
             let (header, body) = ReplyHeader::decode(&frame[payload]).map_err(|_| CloseReason::BadReply)?;
             match header.xid {
                 NOTICE_XID => {
-                    self.handle_notice(Notice::decode(header, body).map_err(|_| CloseReason::BadReply)?, now)
+                    self.handle_notice(Notice::decode(header, body).map_err(|_| CloseReason::BadReply)?)
                 }
                 PROXY_XID => self.handle_resume_reply(header, body, now)?,
                 Xid::NOTIFICATION => {
@@ -178,7 +177,7 @@ impl Relay {
         Ok(())
     }
 
-    fn handle_notice(&mut self, notice: Notice<'_>, now: MonoTime) {
+    fn handle_notice(&mut self, notice: Notice<'_>) {
         match notice {
             Notice::Progress { zxid, traits } => {
                 (self.traits, self.link.is_torn) = (traits, false);
@@ -186,13 +185,6 @@ impl Relay {
                 if self.link.is_serving() {
                     self.advance_position(zxid);
                 }
-                // The server has accepted the session, and waits for a disk. A direct client would be connected.
-                if self.link.is_attaching {
-                    let give_up_at = now + self.session_timeout() * 2 / 3;
-                    self.moving.iter_mut().for_each(|moving| moving.give_up_at = give_up_at);
-                }
-                self.link.is_attaching &= zxid == Zxid::ZERO;
-                self.finish_resume(now);
             }
             Notice::Watched { modes, path } => self.watches.add(&path, modes),
             Notice::Unwatched { modes, path } => self.watches.remove(&path, modes),

@@ -47,7 +47,7 @@ impl Resume {
 }
 
 impl Relay {
-    /// Starts after the handshake. The server holds requests back until the attach is applied.
+    /// Starts after the handshake.
     pub(super) fn begin_resume(&mut self, now: MonoTime) {
         let mut resume = Box::<Resume>::default();
         resume.expect_acknowledgements(self.requests.send_identities(self.link.output.tail()));
@@ -62,10 +62,8 @@ impl Relay {
         self.finish_resume(now);
     }
 
-    pub(super) fn finish_resume(&mut self, now: MonoTime) {
-        if matches!(&self.link.phase, Phase::Resuming(resume) if resume.expected.is_empty())
-            && !self.link.is_attaching
-        {
+    fn finish_resume(&mut self, now: MonoTime) {
+        if matches!(&self.link.phase, Phase::Resuming(resume) if resume.expected.is_empty()) {
             self.begin_serving(now);
         }
     }

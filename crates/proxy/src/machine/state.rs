@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::link::Phase;
-use super::{Relay, RelayOptions};
+use super::{CloseReason, Relay, RelayOptions};
 
 pub const MAGIC: [u8; 8] = *b"OSTPROXY";
 /// 2: the server connections have sent a fence, so they may get frames that release 0.4 rejects.
@@ -60,6 +60,10 @@ impl Relay {
         // The state of release 0.4 lacks the generation.
         if let Some(session) = self.session.as_mut().filter(|session| session.generation.0 == 0) {
             session.generation.0 = self.requests.written_in.0.max(1);
+        }
+        // That attach can still be lost, and its generation go to another connection.
+        if self.link.was_answered_early {
+            self.close(CloseReason::ProxyStopped);
         }
     }
 

@@ -45,8 +45,6 @@ pub(crate) struct Circumstances {
     pub(crate) has_rival: bool,
     pub(crate) server_reason: Option<String>,
     pub(crate) losses: usize,
-    /// Whether the attach for the client's own handshake may still be lost.
-    pub(crate) is_resuming: bool,
     /// Whether the polls suggest a partition, and a direct client would have lost its connection too.
     pub(crate) is_cut_off: bool,
     /// Time for which the client has been active and all servers but the lost one healthy.
@@ -132,9 +130,7 @@ impl Circumstances {
             Superseded => self.has_rival,
             PlainRelay => self.is_read_only,
             ReplyInterrupted => self.has_small_limits,
-            RequestNotRepeatable => {
-                has_unrepeatable || self.is_resuming || is_overdue || self.has_small_limits
-            }
+            RequestNotRepeatable => has_unrepeatable || is_overdue || self.has_small_limits,
             OutcomeUnknown => has_rejected || self.may_refuse_writes || self.has_rival,
             HistoryUnavailable => {
                 let may_lack_pin =

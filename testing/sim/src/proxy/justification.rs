@@ -2,11 +2,8 @@
 
 use ostler_engine::Admission;
 use ostler_types::SessionId;
-use ostler_wire::ReplyHeader;
-use ostler_wire::proxy::{NOTICE_XID, Notice};
 
 use crate::Micros;
-use crate::client::next_frame;
 use crate::network::{Route, Socket};
 use crate::promises::proxy_moves::Circumstances;
 use crate::world::World;
@@ -29,15 +26,6 @@ impl Move {
     pub(super) fn interrupt(&mut self) {
         self.possible_since = None;
     }
-}
-
-/// Consumes complete frames. Returns whether one is a progress notice that follows the attach.
-pub(super) fn takes_confirmation(input: &mut Vec<u8>) -> bool {
-    std::iter::from_fn(|| next_frame(input)).any(|frame| {
-        ReplyHeader::decode(&frame).is_ok_and(|(header, _)| {
-            (header.xid, header.err) == (NOTICE_XID, Notice::PROGRESS) && header.zxid.0 > 0
-        })
-    })
 }
 
 impl World {
@@ -173,7 +161,6 @@ impl World {
             has_rival: self.sockets.iter().enumerate().any(is_rival),
             server_reason: proxy.relay.server_reason().map(str::to_owned),
             losses: proxy.losses,
-            is_resuming: proxy.unconfirmed_input.is_some(),
             is_cut_off: proxy.has_lost_connection && proxy.cut_off.contains(&self.now),
             possible_for: possible.map_or(0, |(_, since)| (self.now - since).saturating_sub(slack)),
             was_always_possible: possible.is_some_and(|(moving, since)| since == moving.began),

@@ -186,10 +186,6 @@ impl Relay {
 
     /// Sends the queued requests that may be sent now.
     pub(in crate::machine) fn send_requests(&mut self, now: MonoTime) {
-        // An attach may wait for a slow disk for longer than the client waits for the reply to its ping.
-        if matches!(self.link.phase, Phase::Resuming(_)) && self.link.is_attaching {
-            self.requests.send_pings(self.link.output.tail());
-        }
         self.send_queued(false, now);
     }
 

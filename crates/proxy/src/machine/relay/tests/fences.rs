@@ -1,8 +1,9 @@
-//! The condition of a move, and responses ahead of the attach.
+//! The condition of a move, and the early responses that releases 0.5 and 0.6 asked for.
 
 use ostler_wire::fence::{Fence, UNSOLICITED_ZXID};
 
 use super::*;
+use crate::machine::state;
 
 const EARLY: Option<Fenced> = Some(Fenced { is_attaching: true });
 
@@ -10,42 +11,46 @@ const EARLY: Option<Fenced> = Some(Fenced { is_attaching: true });
 fn reconnect(relay: &mut Relay, response: &[u8]) -> u64 {
     relay.server_closed(NOW);
     relay.connecting(Some(0), NOW);
-    let Fence { since: generation, .. } = Fence::find(&relay.to_server()[4..]).unwrap();
+    let Fence { since: generation, takes_early_response } = Fence::find(&relay.to_server()[4..]).unwrap();
+    assert!(!takes_early_response);
     relay.wrote_to_server(relay.to_server().len(), NOW);
     relay.server_sent(response, NOW);
     generation.0
-}
-
-/// A ping reply from a server that awaits the attach.
-fn early_ping(zxid: Zxid) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    ReplyWriter::begin(&mut bytes, Xid::PING, zxid, None);
-    Notice::Progress { zxid: Zxid::ZERO, traits: Traits::default() }.encode(&mut bytes);
-    bytes
 }
 
 #[test]
 fn a_move_claims_only_a_generation_whose_attach_was_applied() {
     let mut relay = established(NOW);
     assert_eq!(reconnect(&mut relay, &welcome_with(2, EARLY)), 1);
-    relay.server_sent(&early_ping(UNSOLICITED_ZXID), NOW);
-    assert_eq!(reconnect(&mut relay, &welcome_with(3, EARLY)), 1);
-    assert!(!relay.link.is_serving());
-    relay.server_sent(&replies(&[]), NOW);
+    assert!(!relay.has_server());
+    assert_eq!(reconnect(&mut relay, &welcome_with(3, Some(Fenced { is_attaching: false }))), 1);
     assert!(relay.link.is_serving());
     assert_eq!(reconnect(&mut relay, &welcome()), 3);
 }
 
 #[test]
-fn a_resume_whose_attach_may_be_lost_does_not_move() {
-    for (notice, expected) in
-        [(early_ping(UNSOLICITED_ZXID), Some(CloseReason::RequestNotRepeatable)), (replies(&[]), None)]
-    {
-        let mut relay = greeted(NOW);
-        relay.connecting(Some(0), NOW);
-        relay.server_sent(&[welcome_with(2, EARLY), notice].concat(), NOW);
-        assert!(!relay.to_client().is_empty());
-        relay.server_closed(NOW);
+fn an_early_response_does_not_reach_the_client() {
+    let mut relay = greeted(NOW);
+    relay.connecting(Some(0), NOW);
+    assert!(!Fence::find(&relay.to_server()[4..]).unwrap().takes_early_response);
+    relay.server_sent(&welcome_with(2, EARLY), NOW);
+    assert!(relay.to_client().is_empty() && relay.wants_server(NOW));
+}
+
+#[test]
+fn a_reload_closes_a_connection_that_was_saved_as_attaching() {
+    for (is_attaching, expected) in [(false, None), (true, Some(CloseReason::ProxyStopped))] {
+        let mut saved = Vec::new();
+        state::encode(&established(NOW), &mut saved).unwrap();
+        // In MessagePack, the link is a map with a 16-bit number of fields. This adds the one of release 0.6.
+        let start = b"\xa4link\xde\0";
+        let count = saved.windows(start.len()).position(|bytes| bytes == start).unwrap() + start.len();
+        saved[count] += 1;
+        let field = [&b"\xacis_attaching"[..], &[0xc2 + u8::from(is_attaching)]].concat();
+        let saved = [&saved[..=count], &field, &saved[count + 1..]].concat();
+
+        let mut relay: Relay = state::decode(&saved[..]).unwrap();
+        relay.reloaded(RelayOptions::default());
         assert_eq!(relay.close_reason(), expected);
     }
 }
@@ -68,29 +73,11 @@ fn no_request_is_repeated_after_a_refusal_or_a_gap_that_no_server_has_checked() 
 }
 
 #[test]
-fn only_the_pings_of_an_idle_client_are_answered_while_its_move_waits_for_the_attach() {
-    for (requests, expected) in [(vec![], vec![8, 16, 24, 32, 40]), (vec![delete()], vec![])] {
-        let mut relay = established(NOW);
-        send(&mut relay, &requests);
-        forwarded(&mut relay);
-        reconnect(&mut relay, &welcome_with(2, EARLY));
-        let mut told = Vec::new();
-        for step in 1..=40 {
-            let now = NOW + Millis(250) * step;
-            if step % 8 == 0 {
-                send(&mut relay, &[Request::Ping]);
-                assert_eq!(forwarded(&mut relay).1.last(), Some(&OpCode::Ping));
-                relay.server_sent(&early_ping(UNSOLICITED_ZXID), now);
-                assert!(relay.to_client().is_empty());
-                relay.server_sent(&early_ping(Zxid::ZERO), now);
-            }
-            relay.tick(now);
-            relay.server_sent(&early_ping(UNSOLICITED_ZXID), now);
-            told.extend((!relay.to_client().is_empty()).then_some(step));
-            relay.wrote_to_client(relay.to_client().len(), now);
-        }
-        assert_eq!((told, relay.close_reason()), (expected, None));
-    }
+fn a_ping_reply_without_a_request_is_dropped() {
+    let (mut relay, mut bytes) = (established(NOW), Vec::new());
+    ReplyWriter::begin(&mut bytes, Xid::PING, UNSOLICITED_ZXID, None);
+    relay.server_sent(&[bytes, replies(&[])].concat(), NOW);
+    assert_eq!((relay.to_client(), relay.close_reason()), (&[][..], None));
 }
 
 #[test]

@@ -297,15 +297,15 @@ impl Servers {
 
     /// The names to resolve: the seeds, and the members that no seed reaches.
     pub fn names(&self) -> BTreeSet<Name> {
-        let is_reached = |id: ServerId| {
-            let mut answering = self
-                .servers
-                .values()
-                .filter(|server| server.has_answered && server.health != Health::Foreign);
-            answering.any(|server| server.id() == Some(id) && self.seeds.contains(&server.name))
-        };
+        let is_reached = |id| self.answering(id).any(|server| self.seeds.contains(&server.name));
         let others = self.members.iter().filter(|(id, _)| !is_reached(*id)).map(|(_, name)| name);
         self.seeds.iter().chain(others).cloned().collect()
+    }
+
+    /// The addresses at which a member answers polls.
+    fn answering(&self, id: ServerId) -> impl Iterator<Item = &Server> {
+        let own = self.servers.values().filter(move |server| server.id() == Some(id));
+        own.filter(|server| server.has_answered && server.health != Health::Foreign)
     }
 
     /// Replaces the addresses of a name.
@@ -473,13 +473,15 @@ impl Servers {
         else {
             return;
         };
+        // A server may report its own removal before it stops serving. Its port then says nothing about those of the members.
+        let Some(own) = status.members.iter().find(|member| member.server == status.server) else { return };
         // The membership lists only the plaintext port. If the proxy uses another one here, it uses that on every member.
         let port = server.address.port();
-        let uses_listed_port =
-            status.members.iter().any(|member| member.server == status.server && member.port == port);
-        let name = |member: &MemberAddress| Name {
-            host: member.host.clone(),
-            port: if uses_listed_port && member.port != 0 { member.port } else { port },
+        let name = |member: &MemberAddress| {
+            let assumed = if own.port == port && member.port != 0 { member.port } else { port };
+            // An assumption must not replace a port that works.
+            let known = self.answering(member.server).find(|server| server.name.host == member.host);
+            Name { host: member.host.clone(), port: known.map_or(assumed, |server| server.name.port) }
         };
         self.members = status.members.iter().map(|member| (member.server, name(member))).collect();
     }

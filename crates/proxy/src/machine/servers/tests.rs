@@ -87,6 +87,10 @@ impl World {
         self.servers.acquire(&others, Purpose::Connect).unwrap()
     }
 
+    fn ports(&self) -> Vec<u16> {
+        self.servers.iter().map(|(_, server)| server.address.port()).collect()
+    }
+
     fn health(&self) -> BTreeMap<u8, Health> {
         self.servers.iter().map(|(key, server)| (self.number(key).unwrap(), server.health)).collect()
     }
@@ -111,7 +115,52 @@ fn a_port_that_the_membership_does_not_list_is_used_for_all_members() {
     let mut world = World::new(&[]);
     world.servers = Servers::new(vec![Name { port: 2281, ..name(1) }], true, 1);
     world.run(200);
-    assert_eq!(world.servers.iter().map(|(_, server)| server.address.port()).collect::<Vec<_>>(), [2281; 3]);
+    assert_eq!(world.ports(), [2281; 3]);
+}
+
+/// Returns a proxy that has discovered two members from its seed. Each server has a port of its own, and the seed is polled most often.
+fn with_different_ports() -> World {
+    let mut world = World::new(&[1]);
+    for number in 1..=3 {
+        world.status(number).members.iter_mut().zip(2181..).for_each(|(member, port)| member.port = port);
+    }
+    world.run(500);
+    world.use_server(1);
+    assert_eq!(world.ports(), [2181, 2182, 2183]);
+    world
+}
+
+#[test]
+fn the_last_status_of_a_removed_seed_does_not_change_the_ports_of_the_members() {
+    for is_restarting in [false, true] {
+        let mut world = with_different_ports();
+        if is_restarting {
+            world.ends = [2, 3].map(|number| (number, MonitorEnd::Refused)).into();
+            world.run(2_100);
+        }
+        world.status(1).members.remove(0);
+        world.run(400);
+        assert_eq!(world.ports(), [2181, 2182, 2183], "{is_restarting}");
+    }
+}
+
+#[test]
+fn members_keep_their_working_ports_when_the_seed_is_listed_with_a_new_one() {
+    let mut world = with_different_ports();
+    (1..=3).for_each(|number| world.status(number).members[0].port = 2191);
+    for _ in 0..100 {
+        world.run(50);
+        assert_eq!(world.ports(), [2181, 2182, 2183]);
+    }
+}
+
+#[test]
+fn a_member_is_found_at_its_new_port_once_the_old_one_is_closed() {
+    let mut world = with_different_ports();
+    (1..=3).for_each(|number| world.status(number).members[2].port = 2193);
+    world.ends.insert(3, MonitorEnd::Refused);
+    world.run(3_000);
+    assert_eq!(world.ports(), [2181, 2182, 2193]);
 }
 
 #[test]

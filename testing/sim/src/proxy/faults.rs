@@ -1,5 +1,6 @@
 //! Voluntary moves, and failures of a proxy's server connections. The faults of servers alone would cause too few moves.
 
+use super::Proxy;
 use crate::Micros;
 use crate::faults::Fault;
 use crate::world::{Event, World};
@@ -71,8 +72,10 @@ impl World {
     fn fail_upstream(&mut self, local: usize) {
         let longest = self.random.pick(&ONE_WAY_US);
         let at = self.now + self.random.below(longest);
-        if let Some(upstream) = &mut self.proxy(local).upstream {
+        if let Proxy { client, upstream: Some(upstream), .. } = self.proxy(local) {
             upstream.fails_at.get_or_insert(at);
+            let client = *client;
+            self.note(format_args!("the server connection of c{client} delivers no more replies"));
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::world::World;
 pub(super) struct Move {
     from: usize,
     began: Micros,
-    /// The time since which all other servers could have accepted the session, and the client has been active.
+    /// The time since which all other servers could have accepted the session, the client has been active, and no connection has failed.
     possible_since: Option<Micros>,
     /// The last server that was tried.
     last: usize,
@@ -79,6 +79,7 @@ impl World {
             && others.len() > 1
             && others.iter().all(is_well)
             && self.links.is_whole(now, &others)
+            && proxy.upstream.as_ref().is_none_or(|upstream| upstream.fails_at.is_none())
             && now - proxy.client_heard < self.timeouts(local).0 * 2 / 5;
         if let Some(moving) = &mut self.proxy(local).moving {
             moving.possible_since = is_possible.then(|| moving.possible_since.unwrap_or(now));
@@ -171,5 +172,30 @@ impl World {
             has_small_limits: self.options.is_tight,
             unanswered,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Options, Scenario, Trace};
+
+    #[test]
+    fn a_move_is_not_possible_while_its_connection_loses_the_replies() {
+        let options = Options { servers: 3, is_proxied: true, scenario: Scenario::Calm, ..Options::new(0) };
+        let mut world = World::new(options, Trace::new(false, false));
+        world.run_until(5_000_000);
+        let is_served = |&local: &usize| {
+            let proxy = &world.proxies[&local];
+            !proxy.is_closed && proxy.relay.server().is_some() && !world.is_moving(local)
+        };
+        let local = world.proxies.keys().copied().find(is_served).unwrap();
+        let is_possible = |world: &World| world.proxies[&local].moving.unwrap().possible_since.is_some();
+
+        world.proxy_disconnected(local, world.server_side(local).unwrap());
+        assert!(is_possible(&world));
+        world.proxy(local).upstream.as_mut().unwrap().fails_at = Some(Micros::MAX);
+        world.run_proxy(local);
+        assert!(!is_possible(&world));
     }
 }

@@ -1,8 +1,10 @@
 //! Simulates a server's threads: runs its core and frontends, and executes their effects.
 
 use std::cell::RefCell;
+use std::iter::Peekable;
 use std::path::Path;
 
+use bytes::Bytes;
 use ostler_engine::{
     ConnId, ConnectionEnd, CoreEffect, CoreError, CoreNotice, Effect, PEER_VERSION, Persist, SpaceElsewhere,
 };
@@ -10,7 +12,7 @@ use ostler_node::{CoreSchedule, DurableRounds};
 use ostler_replication::LogReadOutcome;
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{SessionId, Xid};
+use ostler_types::{NodeId, SessionId, Xid};
 use ostler_wire::ReplyHeader;
 use ostler_wire::frame::{self, Scan};
 use ostler_wire::proxy::NOTICE_XID;
@@ -94,11 +96,12 @@ impl World {
         let process = self.servers[server].process.as_mut().expect("the process is running");
         // A real server logs them.
         drop(process.core.take_over_quota());
-        for effect in process.core.take_effects() {
+        let mut effects = process.core.take_effects().into_iter().peekable();
+        while let Some(effect) = effects.next() {
             if self.ends_here(server) {
                 return;
             }
-            self.perform(server, effect);
+            self.perform(server, effect, &mut effects);
             if self.servers[server].process.is_none() {
                 return;
             }
@@ -244,26 +247,41 @@ impl World {
         Ok(())
     }
 
-    fn perform(&mut self, server: usize, effect: CoreEffect) {
+    fn send_batch(&mut self, server: usize, node: NodeId, frames: Vec<Bytes>, must_deliver: bool) {
+        let mut sent = Vec::with_capacity(frames.len());
+        for frame in frames {
+            let process = self.servers[server].process.as_mut().expect("the process is running");
+            if frame.get(1) == Some(&REPORT) && !std::mem::replace(&mut process.has_reported, true) {
+                self.trigger(server, Trigger::Report);
+            }
+            let is_forward = frame.get(1) == Some(&FORWARD);
+            match self.options.plant {
+                Some(Plant::LostForward) if is_forward && self.random.chance(5) => {}
+                Some(Plant::TwiceForwarded) if is_forward => sent.extend([frame.clone(), frame]),
+                Some(Plant::RenumberedForward) if is_forward && self.random.chance(10) => {
+                    sent.push(crate::plant::renumbered(&frame));
+                }
+                _ => sent.push(frame),
+            }
+        }
+        self.send_frames(server, node, sent, must_deliver);
+    }
+
+    fn perform(
+        &mut self,
+        server: usize,
+        effect: CoreEffect,
+        later: &mut Peekable<impl Iterator<Item = CoreEffect>>,
+    ) {
         match effect {
             CoreEffect::Send { node, frame, must_deliver } => {
-                let process = self.servers[server].process.as_mut().expect("the process is running");
-                if frame.get(1) == Some(&REPORT) && !std::mem::replace(&mut process.has_reported, true) {
-                    self.trigger(server, Trigger::Report);
+                // As on a real server, consecutive frames for one node are sent together.
+                let is_alike = |next: &CoreEffect| matches!(next, CoreEffect::Send { node: to, must_deliver: must, .. } if (*to, *must) == (node, must_deliver));
+                let mut frames = vec![frame];
+                while let Some(CoreEffect::Send { frame, .. }) = later.next_if(is_alike) {
+                    frames.push(frame);
                 }
-                let is_forward = frame.get(1) == Some(&FORWARD);
-                match self.options.plant {
-                    Some(Plant::LostForward) if is_forward && self.random.chance(5) => {}
-                    Some(Plant::TwiceForwarded) if is_forward => {
-                        self.send_frame(server, node, frame.clone(), must_deliver);
-                        self.send_frame(server, node, frame, must_deliver);
-                    }
-                    Some(Plant::RenumberedForward) if is_forward && self.random.chance(10) => {
-                        let frame = crate::plant::renumbered(&frame);
-                        self.send_frame(server, node, frame, must_deliver);
-                    }
-                    _ => self.send_frame(server, node, frame, must_deliver),
-                }
+                self.send_batch(server, node, frames, must_deliver);
             }
             CoreEffect::Persist(round) => self.persist(server, round),
             CoreEffect::Wake(frontend) => self.wake_frontend(server, frontend.0 as usize),

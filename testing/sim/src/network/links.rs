@@ -124,8 +124,8 @@ impl NetworkPath {
         if self.narrow.0 > now { self.narrow.1 } else { WIDE }
     }
 
-    /// Returns whether a send queue of `room` bytes accepts a frame. An empty one accepts any. Frames that arrive before `horizon` have
-    /// left the queue, unless the path is blocked.
+    /// Returns whether a send queue of `room` bytes accepts `bytes` more. An empty one accepts any number. Frames that arrive before
+    /// `horizon` have left the queue, unless the path is blocked.
     fn has_room(&self, class: Class, bytes: usize, room: usize, horizon: Micros, now: Micros) -> bool {
         let fits = |delayed: usize| {
             let queued = delayed + self.unsent.unsent_bytes(class);
@@ -193,21 +193,21 @@ impl Links {
 }
 
 impl World {
-    /// Sends a frame on the link that the core knows. If that link is gone, the frame is lost and the core is notified
+    /// Sends a batch of frames on the link that the core knows. If that link is gone, they are lost and the core is notified
     /// later.
-    pub(crate) fn send_frame(&mut self, from: usize, node: NodeId, bytes: Bytes, must_deliver: bool) {
+    pub(crate) fn send_frames(&mut self, from: usize, node: NodeId, frames: Vec<Bytes>, must_deliver: bool) {
         let links = self.servers[from].process.as_ref().map(|process| &process.links);
         let Some(&(to, link)) = links.and_then(|links| links.get(&node)) else { return };
         if self.links.path(from, to).link != link {
             return;
         }
         let room = self.links.queue_bytes + if must_deliver { OVERSHOOT_BYTES } else { 0 };
-        if !self.queue_frame(from, to, bytes, room) {
+        if !self.queue_frames(from, to, frames, room) {
             if must_deliver {
                 self.note(format_args!("s{} has too much for s{}: the link breaks", from + 1, to + 1));
                 self.lose_link(from, to);
             } else {
-                self.note(format_args!("s{} drops a frame for s{}: the queue is full", from + 1, to + 1));
+                self.note(format_args!("s{} drops frames for s{}: the queue is full", from + 1, to + 1));
                 self.send_to_core(from, CoreMessage::Unreachable { node });
             }
         }
@@ -217,20 +217,35 @@ impl World {
     pub(crate) fn send_late_frame(&mut self, from: usize, node: NodeId, bytes: Bytes) {
         let Some(to) = self.servers.iter().position(|server| server.node == node) else { return };
         if self.links.path(from, to).link % 2 == 1 {
-            self.queue_frame(from, to, bytes, self.links.queue_bytes);
+            self.queue_frames(from, to, vec![bytes], self.links.queue_bytes);
         }
     }
 
-    /// Queues a frame. Returns false if the queue is full.
-    fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
-        let bytes = self.planted_frame(bytes);
+    /// Queues a batch as `SendQueue::push` in `ostler-peers` does: all frames of a class, or none. Returns false if a queue is full.
+    fn queue_frames(&mut self, from: usize, to: usize, frames: Vec<Bytes>, room: usize) -> bool {
         let (now, distance) = (self.now, self.options.scenario.distance_us());
-        let class =
-            if self.options.plant == Some(Plant::HeartbeatsQueued) { Class::Bulk } else { Class::of(&bytes) };
+        let has_classes = self.options.plant != Some(Plant::HeartbeatsQueued);
+        let classify = |bytes: Bytes| (if has_classes { Class::of(&bytes) } else { Class::Bulk }, bytes);
+        let frames: Vec<_> = frames.into_iter().map(|bytes| classify(self.planted_frame(bytes))).collect();
         let path = self.links.path(from, to);
-        if !path.has_room(class, bytes.len(), room, now + distance, now) {
+        let [takes_urgent, takes_bulk] = [Class::Urgent, Class::Bulk].map(|class| {
+            let bytes = frames.iter().filter(|(own, _)| *own == class).map(|(_, frame)| frame.len()).sum();
+            bytes == 0 || path.has_room(class, bytes, room, now + distance, now)
+        });
+        if !takes_urgent {
             return false;
         }
+        let link = path.link;
+        for (class, bytes) in frames {
+            if (class == Class::Urgent || takes_bulk) && self.links.path(from, to).link == link {
+                self.queue_frame(from, to, class, bytes);
+            }
+        }
+        takes_bulk
+    }
+
+    fn queue_frame(&mut self, from: usize, to: usize, class: Class, bytes: Bytes) {
+        let (now, path) = (self.now, self.links.path(from, to));
         let is_twice = path.twice_until > now && bytes.get(1).is_some_and(|kind| TWICE.contains(kind));
         let (flaky_until, one_in) = path.flaky;
         let must_wait = path.is_sending
@@ -254,7 +269,6 @@ impl World {
         if flaky_until > now && self.random.below(one_in) == 0 {
             self.break_link(from, to);
         }
-        true
     }
 
     /// Puts the next piece of a queued frame on the wire.
@@ -584,6 +598,22 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Options, Trace};
+
+    #[test]
+    fn a_send_queue_takes_all_bulk_frames_of_a_batch_or_none() {
+        let mut world = World::new(Options { servers: 3, ..Options::new(0) }, Trace::new(false, false));
+        world.links.path(0, 1).blocked_until = Micros::MAX;
+        let (forward, report) = (Bytes::from(vec![2; 400]), Bytes::from(vec![4; 10]));
+        let mut send = |frames: Vec<Bytes>, room| {
+            let is_queued = world.queue_frames(0, 1, frames, room);
+            let path = world.links.path(0, 1);
+            let queued = |class| path.bytes_in_flight[class as usize] + path.unsent.unsent_bytes(class);
+            (is_queued, [Class::Urgent, Class::Bulk].map(queued))
+        };
+        assert_eq!(send(vec![forward.clone(); 3], 1_000), (true, [0, 1_200]), "the queue is empty");
+        assert_eq!(send(vec![forward.clone(), report, forward], 1_600), (false, [10, 1_200]));
+    }
 
     #[test]
     fn frames_in_transit_take_no_room_in_the_send_queue() {

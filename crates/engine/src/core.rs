@@ -1344,13 +1344,10 @@ impl Core {
         }
     }
 
-    /// Raises the feature level ahead of the commands that are about to be proposed, if they may wrap a counter.
+    /// Keeps the commands that are about to be proposed from wrapping a counter.
     fn bound_counters(&mut self) {
         if feature_level::must_bound_counters(&self.replica.state().read(), self.proposer.batch()) {
-            let settings = self.settings_to_log();
-            if settings.has_bounded_counters() {
-                self.proposer.prepend(&Command::Configure(settings));
-            }
+            feature_level::bound_counters(view!(self), &mut self.proposer);
         }
     }
 
@@ -1438,7 +1435,11 @@ impl Core {
     }
 
     fn publish_service(&mut self, now: MonoTime) -> Arc<ServiceView> {
-        let health = Arc::new(self.service.observe_members(&self.placement, view!(self), now));
+        let mut health = self.service.observe_members(&self.placement, view!(self), now);
+        if self.role.leading_since().is_some_and(|since| now.since(since) >= feature_level::LINKING_MS) {
+            health.missing_levels = feature_level::waiting(view!(self), self.proposer.batch());
+        }
+        let health = Arc::new(health);
         let CoreSettings { placement: settings, ensemble, .. } = &self.settings;
         // A drained server serves again while no other does. After a start, it first waits for their reports.
         let has_alternative = health.alternatives().next().is_some();

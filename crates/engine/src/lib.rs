@@ -65,8 +65,8 @@ pub use replay::{
 pub use replica::apply_guard::BetweenSteps;
 pub use replica::{FrontendRequests, Handshake, Replayed, Replica, ReplicaSettings, SessionEnd};
 pub use service::{
-    Degradation, Echo, HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceFrame, ServiceReport,
-    ServiceTimes, ServiceView,
+    Degradation, Echo, HUNG_DISK_MS, MemberService, MissingLevels, Presence, RoundTrip, ServiceFrame,
+    ServiceReport, ServiceTimes, ServiceView,
 };
 pub use shared::ensemble_view::EnsembleView;
 pub use shared::inbox::{Inbox, Publication, Published};

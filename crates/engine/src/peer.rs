@@ -72,11 +72,6 @@ const FEATURE_LEVELS: [(u32, u16); Settings::NEWEST_LEVEL as usize - 1] = [
     (Settings::CERTIFICATES, CERTIFICATES_VERSION),
 ];
 
-/// Returns the highest feature level that a server with this protocol version supports.
-pub(crate) fn feature_level_of(version: u16) -> u32 {
-    FEATURE_LEVELS.iter().find(|&&(_, first)| first <= version).map_or(1, |&(level, _)| level)
-}
-
 /// Returns the oldest protocol version that supports this feature level.
 pub fn oldest_version_for(feature_level: u32) -> u16 {
     FEATURE_LEVELS.iter().find(|&&(level, _)| level <= feature_level).map_or(0, |&(_, first)| first)

@@ -126,6 +126,17 @@ pub struct ServiceView {
     pub members: Vec<MemberService>,
     /// The time since which the published views have had a [weakness](Survival::weakness).
     pub weak_since: Option<MonoTime>,
+    /// Set only on the leader.
+    pub missing_levels: Option<MissingLevels>,
+}
+
+/// The feature levels that are needed and cannot be set yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingLevels {
+    /// In ascending order.
+    pub levels: Vec<u32>,
+    /// The members for which the highest one waits.
+    pub servers: Vec<ServerId>,
 }
 
 impl ServiceView {

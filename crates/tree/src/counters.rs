@@ -3,11 +3,15 @@
 //! A negative stored cversion means that the sequence numbers are used up. It still counts, so that every change of the children
 //! changes the Stat. Below [`Settings::BOUNDED_COUNTERS`], all counters simply wrap.
 
+use ostler_types::CreateMode;
+
 use crate::znodes::Meta;
-use crate::{Settings, State};
+use crate::{KeeperOperation, Operation, Settings, State};
 
 /// The first sequence number that is reported. The remaining ones last 17 days at 100 creates a second.
 const HIGH_SEQUENCE_NUMBER: u32 = 2_000_000_000;
+/// More changes of one counter than can be logged and not yet applied: their commands would take over a gigabyte of memory.
+const MAX_UNAPPLIED_CHANGES: i32 = 50_000_000;
 /// The expected version that matches every version.
 const ANY_VERSION: i32 = -1;
 
@@ -15,6 +19,25 @@ impl State {
     /// Whether a counter is so far advanced that the state needs [`Settings::BOUNDED_COUNTERS`].
     pub fn has_high_counters(&self) -> bool {
         self.tree.with_high_counters().next().is_some()
+    }
+
+    /// Whether an operation that is logged now may take a sequence number after the last, or produce version -1, unless counters
+    /// are bounded.
+    pub fn may_wrap(&self, operation: &Operation<'_>) -> bool {
+        let meta = |path| self.tree.znodes.lookup(path).map(|id| self.tree.znodes.get(id).meta());
+        let is_late = |version| (-MAX_UNAPPLIED_CHANGES..ANY_VERSION).contains(&version);
+        match *operation {
+            Operation::Create { path, flags, .. }
+            | Operation::Keeper(KeeperOperation::CreateIfNotExists { path, flags, .. }) => {
+                let parent = path.rsplit_once('/').and_then(|(parent, _)| meta(parent));
+                CreateMode::from_flags(flags).is_some_and(CreateMode::is_sequential)
+                    && parent.is_some_and(|it| !(0..=i32::MAX - MAX_UNAPPLIED_CHANGES).contains(&it.cversion))
+            }
+            Operation::SetData { path, .. } => meta(path).is_some_and(|it| is_late(it.version)),
+            Operation::SetAcl { path, .. } => meta(path).is_some_and(|it| is_late(it.aversion)),
+            Operation::Multi(ref operations) => operations.iter().any(|it| self.may_wrap(it)),
+            _ => false,
+        }
     }
 
     /// Returns the parents that have few sequence numbers left, each with that count.

@@ -15,6 +15,7 @@ mod agents;
 mod backups;
 mod counter_sample;
 mod ensemble;
+mod feature_levels;
 mod latest;
 mod load;
 mod notes;

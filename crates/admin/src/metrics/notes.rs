@@ -72,6 +72,7 @@ impl Metrics {
         let trial = migration.is_trial().then_some(MIGRATION_TRIAL);
         notes.extend(noted(Kind::WeakQuorum, self.weakness()));
         notes.extend(noted(Kind::ServerLines, self.lines_notice()));
+        notes.extend(self.service().missing_levels.as_ref().map(super::feature_levels::note));
         notes.extend(self.placement_notes());
         notes.extend(self.set_aside());
         notes.extend(noted(

@@ -33,6 +33,7 @@ pub enum Kind {
     NextStart,
     ReloadFailed,
     SettingsDiffer,
+    FeatureLevel,
     /// A kind of a later release, or one that the wording of an earlier release does not show.
     Other,
 }
@@ -47,7 +48,7 @@ pub enum Class {
 }
 
 /// Each kind with its name in `srvr`, and its usual class and severity. The names are an interface.
-const KINDS: [(Kind, &str, Class, Level); 24] = [
+const KINDS: [(Kind, &str, Class, Level); 25] = [
     (Kind::WritesRefused, "writes_refused", Class::Trouble, Level::Critical),
     (Kind::CreatesRefused, "creates_refused", Class::Trouble, Level::Critical),
     (Kind::SnapshotsFailing, "snapshots_failing", Class::Trouble, Level::Warning),
@@ -71,6 +72,7 @@ const KINDS: [(Kind, &str, Class, Level); 24] = [
     (Kind::NextStart, "next_start", Class::Warning, Level::Warning),
     (Kind::ReloadFailed, "reload_failed", Class::Warning, Level::Warning),
     (Kind::SettingsDiffer, "settings_differ", Class::Warning, Level::Warning),
+    (Kind::FeatureLevel, "feature_level", Class::Warning, Level::Warning),
     (Kind::Other, "other", Class::Warning, Level::Warning),
 ];
 const LEVELS: [(Level, &str); 3] =

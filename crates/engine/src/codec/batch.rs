@@ -110,6 +110,16 @@ impl BatchBuilder {
         self.appended += 1;
     }
 
+    /// Replaces each collected command for which `replacement` returns another.
+    pub(crate) fn replace(&mut self, mut replacement: impl FnMut(&[u8]) -> Option<Bytes>) {
+        self.close();
+        for (entry, _) in &mut self.closed {
+            for command in split_commands(&entry.split_off(BATCH_HEADER)) {
+                entry.extend_from_slice(replacement(command).as_deref().unwrap_or(command));
+            }
+        }
+    }
+
     /// Whether a command since the last [`take`](Self::take) restores a subtree with high counters.
     pub(crate) fn restores_high_counters(&self) -> bool {
         self.restores_high_counters

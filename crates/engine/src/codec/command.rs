@@ -436,6 +436,27 @@ pub(crate) fn restores_high_counters(command: &[u8]) -> bool {
         && command.ends_with(&ostler_wire::put_back::HIGH_COUNTERS.to_be_bytes())
 }
 
+/// Returns a replacement for an encoded write that restores high counters, or for which `may_wrap` holds. Every release fails it with
+/// BADARGUMENTS. Unlike a [`Command::Refused`], it has its outcome recorded (invariant 5d).
+pub(crate) fn failing_write(
+    command: &[u8],
+    auth: &mut AuthCache,
+    may_wrap: impl FnOnce(&Operation<'_>) -> bool,
+) -> Option<Bytes> {
+    /// The body of a setData with an empty path, empty data and version 0.
+    const INVALID_PATH: [u8; 12] = [0; 12];
+    let Ok(DecodedCommand::Write { id, auth, xid, request, .. }) = decode(command.get(4..)?, auth) else {
+        return None;
+    };
+    if !restores_high_counters(command) && !may_wrap(&request.to_operation(false)?) {
+        return None;
+    }
+    let write = NumberedWrite { id, auth: &EncodedAuth::new(&auth), xid, any_id: false, introduction: None };
+    let mut buffer = CommandBuffer::default();
+    buffer.push_write(&write, OpCode::SetData, &INVALID_PATH);
+    Some(buffer.take_bytes())
+}
+
 /// Returns the session that an encoded command may take from its connection: by ending it, or by attaching it to another.
 pub(crate) fn session_taken_by(command: &[u8]) -> Option<SessionId> {
     match command.get(4..)? {

@@ -174,6 +174,10 @@ impl Proposer {
         &self.batch
     }
 
+    pub(super) fn batch_mut(&mut self) -> &mut BatchBuilder {
+        &mut self.batch
+    }
+
     pub(super) fn commits(&self) -> u64 {
         self.commits
     }
@@ -186,11 +190,6 @@ impl Proposer {
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn schedule(&self) -> &LogSchedule<Bytes> {
         &self.schedule
-    }
-
-    #[cfg(test)]
-    pub(super) fn batch_mut(&mut self) -> &mut BatchBuilder {
-        &mut self.batch
     }
 }
 

@@ -292,7 +292,7 @@ impl Measurements {
         let learners = view.peers.nodes().learners.iter().map(|&node| (node, false));
         let mut members: Vec<_> = voters.chain(learners).filter_map(member).collect();
         members.sort_by_key(|member| member.server);
-        ServiceView { at: now, own, leader: view.replicator.leader(), members, weak_since: None }
+        ServiceView { at: now, own, leader: view.replicator.leader(), members, ..ServiceView::default() }
     }
 
     /// Observes the disks, and returns the view to publish.

@@ -4,6 +4,7 @@
 mod agreement;
 mod clients;
 mod clock;
+mod counters;
 mod disk_space;
 mod expansion;
 mod failover;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 
+use crate::ensemble::Ensemble;
 use crate::server::{Server, block_on, run, text, wait_for};
 
 /// Returns the output of a command, or its error message.
@@ -50,6 +51,35 @@ fn an_exhausted_parent_is_reported_until_it_is_recreated() {
     shell(&server, "create /p").unwrap();
     assert_eq!(shell(&server, "create -s /p/a").unwrap(), "Created /p/a0000000000\n");
     wait_for("the end of the report", || !status().contains(REPORT));
+}
+
+#[test]
+fn a_sequence_ends_although_a_member_has_been_down_since_the_leader_started() {
+    let (dir, mut ensemble) = (tempfile::tempdir().unwrap(), Ensemble::new(3));
+    let source = with_counter(dir.path(), i32::MAX - 1);
+    let [data, saved] = ["data", "saved"].map(|name| dir.path().join(name).display().to_string());
+    ostler(&format!("snapshot save {saved} --data-dir {data}")).unwrap();
+    source.stop();
+    ensemble.form(&[1, 2, 3], "");
+    ensemble.wait_until_all_vote();
+    [3, 2, 1].into_iter().for_each(|id| ensemble.stop(id));
+    [1, 2].into_iter().for_each(|id| ensemble.start(id));
+    ensemble.wait_until_all_serve();
+    let access = format!("--server {} --auth-file {}", ensemble.address(1), ensemble.auth_file().display());
+    ostler(&format!("snapshot restore-subtree /p --from {saved} {access}")).unwrap();
+
+    let mut results = std::thread::scope(|scope| {
+        let contend = |id| format!("shell {} create -s /p/n --json", ensemble.address(id));
+        let contenders = [1, 2, 1, 2, 1].map(contend).map(|line| scope.spawn(move || ostler(&line)));
+        contenders.map(|contender| contender.join().unwrap())
+    });
+    results.sort();
+    let [Ok(first), Ok(last), refused @ ..] = &results else { panic!("{results:?}") };
+    assert!(first.contains("/p/n2147483646") && last.contains("/p/n2147483647"), "{results:?}");
+    assert!(refused.iter().all(|it| it.as_ref().is_err_and(|it| it.contains("\"code\":-8"))), "{results:?}");
+
+    ensemble.start(3);
+    ensemble.wait_for_report(3, "sequence_numbers", true);
 }
 
 #[test]

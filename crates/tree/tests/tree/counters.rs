@@ -141,6 +141,29 @@ fn versions_skip_minus_one_except_in_old_logs() {
 }
 
 #[test]
+fn only_writes_that_use_a_counter_near_its_end_may_wrap() {
+    let keeper = KeeperOperation::CreateIfNotExists { path: "/p/n", data: None, acl: None, flags: 2 };
+    let creates = [create("/p/n", 3), Operation::Keeper(keeper), Operation::Multi(vec![create("/p/", 2)])];
+    for (cversion, may_wrap) in
+        [(0, false), (2_097_483_647, false), (2_097_483_648, true), (i32::MAX, true), (-1, true)]
+    {
+        let state = imported(cversion, 0, &[]);
+        assert_eq!(creates.each_ref().map(|it| state.may_wrap(it)), [may_wrap; 3], "{cversion}");
+        assert!(![create("/p/n", 0), create("/n", 2), create("n", 2)].iter().any(|it| state.may_wrap(it)));
+    }
+    let changes = [
+        Operation::SetData { path: "/p", data: None, version: -1 },
+        Operation::SetAcl { path: "/p", acl: None, version: -1 },
+    ];
+    for (version, may_wrap) in
+        [(i32::MAX, false), (-50_000_001, false), (-50_000_000, true), (-2, true), (-1, false)]
+    {
+        let state = imported(0, version, &[]);
+        assert_eq!(changes.each_ref().map(|it| state.may_wrap(it)), [may_wrap; 2], "{version}");
+    }
+}
+
+#[test]
 fn the_stopped_counter_of_zookeeper_is_imported_and_exported() {
     assert_eq!(reported(&imported(i32::MAX, 0, &["/p/n2147483646"])), Some(false));
     let state = imported(i32::MAX, 0, &["/p/n2147483647"]);

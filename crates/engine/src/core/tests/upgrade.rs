@@ -31,8 +31,10 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     for other in 1..=2 {
         world.core(other).link_down(NodeId(3), true, now);
     }
-    world.pass(Millis(500));
+    world.pass(Millis(4_000));
     assert_eq!(levels(&mut world)[..2], [1; 2], "it may come back as it was");
+    let missing = crate::MissingLevels { levels: vec![Settings::KEEPER], servers: vec![3.into()] };
+    assert_eq!(world.core(1).settings.ensemble.service().missing_levels, Some(missing));
 
     world.dead.remove(&3);
     link(&mut world, 3, PEER_VERSION);

@@ -27,6 +27,9 @@ impl World {
             return self.restore_high_counters(client, &path, ENDS[number]);
         };
         let (stat, is_used_up) = (znode.stat, znode.created < 0);
+        if !self.promises.model.bounds_counters() {
+            self.fail(format!("the counters of {path} are near their ends, and can wrap"));
+        }
         if is_used_up && ENDS[number].1 > 0 {
             self.rare("writes after the last sequence number");
         }
@@ -58,12 +61,7 @@ impl World {
             Act::Count { next },
         ];
         let steps = acts.map(|act| Step { path: path.into(), act });
-        // An empty restore raises the feature level, once the leader has heard from every member.
-        self.restore_steps(
-            client,
-            if self.promises.model.bounds_counters() { &steps } else { &[] },
-            HIGH_COUNTERS,
-        );
+        self.restore_steps(client, &steps, HIGH_COUNTERS);
         true
     }
 }

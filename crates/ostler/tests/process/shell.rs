@@ -74,7 +74,7 @@ fn scripts_get_the_answers_they_got_before() {
     scripts.sort();
     assert!(!scripts.is_empty());
     for script in scripts {
-        let expected = fs::read_to_string(&script).unwrap();
+        let expected = fs::read_to_string(&script).unwrap().replace("\r\n", "\n");
         let found = play(&expected, &address, dir.path());
         if std::env::var_os("OSTLER_REWRITE").is_some() {
             fs::write(&script, found).unwrap();

@@ -119,6 +119,7 @@ fn generated() -> String {
 fn the_documentation_lists_every_setting() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let document = fs::read_to_string(&path).expect("docs/reference/settings.md is part of the repository");
+    let document = document.replace("\r\n", "\n");
     let (before, rest) = document
         .split_once(BEGIN)
         .expect("docs/reference/settings.md has the line that begins the generated part");

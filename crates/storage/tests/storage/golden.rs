@@ -21,6 +21,11 @@ fn golden(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(version)
 }
 
+/// The only golden file that is text, so a checkout may have converted its line ends.
+fn golden_identity(version: &str) -> String {
+    std::fs::read_to_string(golden(version).join("identity")).unwrap().replace("\r\n", "\n")
+}
+
 fn entry(term: u64, index: u64, kind: u8, data: &[u8]) -> Entry {
     Entry { term, index, kind, data: data.to_vec().into() }
 }
@@ -68,9 +73,8 @@ const V1_STREAM: &[u8] = b"the state as a stream of records, the state as a stre
 fn lay_out(version: &str, dir: &Path) {
     let ours = dir.join("ostler");
     std::fs::create_dir(&ours).unwrap();
-    for name in [SNAPSHOT, "identity"] {
-        std::fs::copy(golden(version).join(name), ours.join(name)).unwrap();
-    }
+    std::fs::copy(golden(version).join(SNAPSHOT), ours.join(SNAPSHOT)).unwrap();
+    std::fs::write(ours.join("identity"), golden_identity(version)).unwrap();
     let mut segment = std::fs::read(golden(version).join(SEGMENT)).unwrap();
     segment.resize(SEGMENT_BYTES as usize, 0);
     std::fs::write(ours.join(SEGMENT), segment).unwrap();
@@ -142,7 +146,7 @@ fn the_written_format_is_v1() {
     }
     let expected = |name: &str| std::fs::read(golden("v1").join(name)).unwrap();
     assert!(segment == expected(SEGMENT), "the segment differs from version 1");
-    assert!(written("identity") == expected("identity"));
+    assert!(written("identity") == golden_identity("v1").as_bytes());
     let header = 72 + 4 + 4;
     assert!(written(SNAPSHOT)[..header] == expected(SNAPSHOT)[..header], "the snapshot's header differs");
 }

@@ -24,6 +24,10 @@ fn golden(version: u32, extension: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/snapshot-v{version}.{extension}"))
 }
 
+fn golden_dump(version: u32) -> String {
+    std::fs::read_to_string(golden(version, "txt")).unwrap().replace("\r\n", "\n")
+}
+
 /// Added in version 6: a server whose id differs from its slot.
 const JOINING: &str = "server.3=c:1:2;3,server.1001=d:1:2;3";
 
@@ -117,8 +121,7 @@ fn every_version_can_be_read() {
     for version in 1..=NEWEST {
         let stream = std::fs::read(golden(version, "bin")).unwrap();
         let state = restore(&stream, stream.len()).unwrap();
-        let expected = std::fs::read_to_string(golden(version, "txt")).unwrap();
-        assert_eq!(dump(&state), expected, "version {version}");
+        assert_eq!(dump(&state), golden_dump(version), "version {version}");
     }
 }
 
@@ -131,7 +134,7 @@ fn the_newest_version_is_what_is_written() {
         std::fs::write(golden(NEWEST, "txt"), dump(&state)).unwrap();
     }
     assert!(stream == std::fs::read(golden(NEWEST, "bin")).unwrap(), "the format has changed: see the top");
-    assert_eq!(dump(&state), std::fs::read_to_string(golden(NEWEST, "txt")).unwrap());
+    assert_eq!(dump(&state), golden_dump(NEWEST));
 }
 
 /// Older releases can read the snapshots of an ensemble that uses no newer features.

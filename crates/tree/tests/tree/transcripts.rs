@@ -18,7 +18,7 @@ fn transcripts_are_up_to_date() {
     let rewrite = std::env::var_os("OSTLER_REWRITE").is_some();
     let mut outdated = Vec::new();
     for file in files {
-        let expected = std::fs::read_to_string(&file).unwrap();
+        let expected = std::fs::read_to_string(&file).unwrap().replace("\r\n", "\n");
         let actual = script::run(&expected);
         if actual == expected {
             continue;

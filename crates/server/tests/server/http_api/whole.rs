@@ -14,7 +14,7 @@ fn examples() -> BTreeMap<&'static str, Value> {
     for part in DOCUMENTATION.split("`GET /api/v1/").skip(1) {
         let name = part.split(['`', '?']).next().unwrap();
         // A file has no example.
-        let json = part.split_once("```json\n").and_then(|(_, rest)| rest.split_once("```"));
+        let json = part.split_once("```json").and_then(|(_, rest)| rest.split_once("```"));
         if let Some((json, _)) = json {
             examples.entry(name).or_insert_with(|| serde_json::from_str(json).unwrap());
         }

@@ -3,8 +3,11 @@
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # For tools and earlier releases, which do not depend on the checkout. compat/lib/toolchain.py has the same directory.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ostler-tests
-# Shortens the build of the tests. Cargo cannot combine it with a wrapper such as sccache.
-if [ -z "${RUSTC_WRAPPER:-}" ]; then export RUSTC_WORKSPACE_WRAPPER=${RUSTC_WORKSPACE_WRAPPER-$PWD/.ci/rustc-wrapper}; fi
+# Shortens the build of the tests. sccache would take this wrapper for the compiler, and fail. If a configuration file of Cargo selects
+# sccache, set RUSTC_WORKSPACE_WRAPPER to the empty string.
+if [ -z "${RUSTC_WRAPPER:-}${CARGO_BUILD_RUSTC_WRAPPER:-}" ]; then
+    export RUSTC_WORKSPACE_WRAPPER=${RUSTC_WORKSPACE_WRAPPER-$PWD/.ci/rustc-wrapper}
+fi
 
 # need PROGRAM PACKAGE...: installs the Debian packages if the program is missing.
 need() {

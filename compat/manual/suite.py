@@ -23,9 +23,6 @@ SUMMARY = "the manual's own commands on three hosts: deploy, secure, rotate keys
 NEEDS_SERVER = False
 ONLY_BY_NAME = True
 
-# The commit of the release that downgrade.md goes back to.
-RELEASED = "6e172285"
-
 
 def prepare(kit: Kit) -> None:
     """Makes the packages of both releases, and gets the earlier release's manual and the hosts' tools."""
@@ -38,9 +35,9 @@ def prepare(kit: Kit) -> None:
     applications(kit)
     made = kit.work("made")
     shutil.rmtree(made, ignore_errors=True)
-    for program in (toolchain.ostler_binary(), upgrade.program(RELEASED)):
+    for program in (toolchain.ostler_binary(), upgrade.program(upgrade.LAST)):
         toolchain.run([toolchain.REPOSITORY / "packaging" / "packages" / "build", "--program", program, "--into", made, "deb"])
-    (made / "deploy.md").write_text(toolchain.run(["git", "show", f"{RELEASED}:docs/manual/deploy.md"], cwd=toolchain.REPOSITORY))
+    (made / "deploy.md").write_text(toolchain.run(["git", "show", f"{upgrade.LAST}:docs/manual/deploy.md"], cwd=toolchain.REPOSITORY))
 
 
 def run(kit: Kit) -> list[outcomes.Case]:

@@ -61,7 +61,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
                 else:
                     cases.append(run_check(*arguments))
             # Its program takes minutes to build.
-            if not kit.quick:
+            if not kit.quick or release.name == os.environ.get("COMPAT_UPGRADE_FROM"):
                 cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
                 if (release / "reload").is_file() and upgrade.is_built(release.name):
                     line = command(release / "reload", str(upgrade.program(release.name)), binary)
@@ -89,7 +89,7 @@ def command(check: Path, *binaries: str) -> list[str]:
 def run_upgrade(release: str, binary: Path, room: Path) -> outcomes.Case:
     name = f"{release}.upgrade"
     try:
-        upgrade.check(upgrade.program(release), binary, room)
+        upgrade.check(upgrade.program(release), binary, room, goes_back=release == upgrade.LAST)
     except (AssertionError, subprocess.SubprocessError, toolchain.SetupError) as error:
         return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
     return outcomes.Case(name, outcomes.PASSED)

@@ -1,4 +1,7 @@
-"""An ensemble of an earlier release is upgraded to the program under test, server by server, while clients work."""
+"""An ensemble of an earlier release is upgraded to the program under test, server by server, while clients work.
+
+That of the last release then goes back in the same way.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,8 @@ from typing import Any
 
 import toolchain
 
+# The commit of the last release, to which docs/manual/downgrade.md goes back.
+LAST = "5b59054c"
 PROGRAMS = toolchain.CACHE / "releases"
 # Elections with time enough on a busy machine, as in crates/ostler/tests/process/ensemble_failover.rs; no port but those of `ostler dev`.
 SETTINGS = ("ostler.tickMs=100", "admin.enableServer=false")
@@ -47,6 +52,8 @@ def program(commit: str) -> Path:
         toolchain.run(["git", "archive", "--output", directory / "source.tar", commit], cwd=toolchain.REPOSITORY)
         toolchain.run(["tar", "-xf", directory / "source.tar", "-C", source])
         environment = dict(os.environ, CARGO_TARGET_DIR=str(target), CARGO_PROFILE_DEV_DEBUG="false", CARGO_INCREMENTAL="0")
+        # Overrides the compiler wrapper of earlier releases, which fails together with sccache.
+        environment["RUSTC_WORKSPACE_WRAPPER"] = ""
         toolchain.run([toolchain.tool("cargo"), "build", "--quiet", "--locked", "--package", "ostler"], cwd=source, env=environment)
         (target / "debug" / "ostler").rename(directory / "ostler")
         (directory / "source.tar").unlink()
@@ -57,8 +64,8 @@ def program(commit: str) -> Path:
     return directory / "ostler"
 
 
-def check(old: Path, new: Path, room: Path) -> None:
-    """Upgrades three servers; an assertion says what clients noticed, or what else went wrong."""
+def check(old: Path, new: Path, room: Path, *, goes_back: bool) -> None:
+    """Upgrades three servers, and may downgrade them again; an assertion says what clients noticed, or what else went wrong."""
     shutil.rmtree(room, ignore_errors=True)
     room.mkdir(parents=True)
     installed, news = room / "ostler", room / "news"
@@ -70,21 +77,27 @@ def check(old: Path, new: Path, room: Path) -> None:
         ensemble = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=log)
     try:
         servers = wait_for_servers(ensemble, news)
-        # As a package does it: servers that run keep the old file, and a new start takes the new one.
-        shutil.copy(new, room / "new")
-        (room / "new").rename(installed)
-        assert_safe(installed, servers)
-        restart_each(installed, news)
-        for server in {
-            event["id"]: event for event in map(json.loads, news.read_text().splitlines()[1:]) if event["event"] == "started"
-        }.values():
-            assert os.readlink(f"/proc/{server['pid']}/exe") == str(installed), f"server {server['id']} still runs the old program"
+        change_release(new, installed, servers, news)
         # What all servers have in common by now, they use from here on.
         assert_safe(installed, servers)
         restart_each(installed, news)
+        if goes_back:
+            change_release(old, installed, servers, news)
     finally:
         ensemble.terminate()
         ensemble.wait(PATIENCE_S)
+
+
+def change_release(program: Path, installed: Path, servers: list[str], news: Path) -> None:
+    """Installs the program, and restarts the servers with it."""
+    # As a package does it: servers that run keep the old file, and a new start takes the new one.
+    Path(shutil.copy(program, installed.with_name("next"))).rename(installed)
+    assert_safe(installed, servers)
+    restart_each(installed, news)
+    for server in {
+        event["id"]: event for event in map(json.loads, news.read_text().splitlines()[1:]) if event["event"] == "started"
+    }.values():
+        assert os.readlink(f"/proc/{server['pid']}/exe") == str(installed), f"server {server['id']} does not run {program}"
 
 
 def wait_for_servers(ensemble: subprocess.Popen[bytes], news: Path) -> list[str]:
@@ -104,7 +117,7 @@ def assert_safe(program: Path, servers: list[str]) -> None:
 
 
 def restart_each(program: Path, news: Path) -> None:
-    """Restarts the servers one after the other. Clients of the others must not notice."""
+    """Restarts the servers one after the other. No session or write may be lost, and clients of the others must not notice."""
     done = subprocess.run([program, *RESTART_EACH, "--dev-json", news], capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"promises were broken: {done.stderr[-1500:]}{done.stdout[-1500:]}"
     total: dict[str, Any] = json.loads(done.stdout)["total"]

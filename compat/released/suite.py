@@ -33,6 +33,8 @@ LIMIT_S = 900
 PORTS = {"check-data": 1, "check-program": 2, "check-http": 12}
 # Checks whose ports are part of their data.
 FIXED_PORTS = ("check", "check-new", "check-markers", "reload")
+# Other checks that mostly wait. Not check-http: one field of 0.3.0 is there only briefly, and a busy machine misses it.
+WAITING = ("check-drill",)
 # Checks whose first argument is the checkout.
 OF_SOURCES = ("check-program", "check-fixture")
 
@@ -51,8 +53,8 @@ def run(kit: Kit) -> list[outcomes.Case]:
     environment["CARGO_TARGET_DIR"] = str(toolchain.target())
     cases: list[outcomes.Case] = []
     pending = []
-    # The checks of stored data mostly wait for servers, so they run beside the others if they have their own network.
-    with open(kit.log_file(), "w") as log, ThreadPoolExecutor(2) as background:
+    # Checks that mostly wait for servers run beside the others if they have their own network.
+    with open(kit.log_file(), "w") as log, ThreadPoolExecutor(4) as background:
         for release in sorted(path for path in HERE.iterdir() if (path / "check-cli").is_file()):
             for check in sorted(release.glob("check*")):
                 arguments = (f"{release.name}.{check.name}", command(check, binary), environment, log)
@@ -70,8 +72,8 @@ def run(kit: Kit) -> list[outcomes.Case]:
 
 
 def is_isolated(check: Path) -> bool:
-    """Whether a check gets a network namespace, so that its fixed ports do not collide with concurrent runs."""
-    return check.name in FIXED_PORTS and bool(toolchain.has_namespaces())
+    """Whether a check gets a network namespace, so that its ports do not collide with concurrent runs."""
+    return check.name in FIXED_PORTS + WAITING and bool(toolchain.has_namespaces())
 
 
 def command(check: Path, *binaries: str) -> list[str]:

@@ -61,6 +61,16 @@ pub const CASES: &[(&str, &str)] = &[
         "--dead-client --condition down:on=leader,at=2s,for=1s,every=6s --seconds 25 \
          --goal lock",
     ),
+    // If each of these faults caused an election, the dead client's timeout would never run out.
+    (
+        "recurring-pauses",
+        "--libraries --dead-client --condition pause:on=leader,at=8s,for=1500ms,every=10s --seconds 50 \
+         --goal freed",
+    ),
+    (
+        "recurring-outages",
+        "--libraries --dead-client --condition outage:at=8s,for=1500ms,every=10s --seconds 50 --goal freed",
+    ),
     ("lock-restart", "--dead-client --condition down:for=1s --servers 1 --timeout 30 --goal lock"),
     ("two-proxies", "--moving-client --timeout 30"),
     ("distant-leader", "--condition link:on=leader,rtt=80ms --seconds 35 --goal placed,connected"),
@@ -94,6 +104,23 @@ pub const CASES: &[(&str, &str)] = &[
          --condition outage:on=last-follower,at=12s,for=2500ms \
          --condition down:on=follower,at=14500ms,for=500ms --condition outage:on=leader,at=14500ms \
          --seconds 28 --timeout 15",
+    ),
+    // The resume is lost in the same way. The old connection's server is in the new majority, and gets a write.
+    (
+        "stale-write",
+        "--libraries --moving-client --step resume:on=leader,at=500ms --step stale-delete:at=3500ms \
+         --condition stalled-disk:on=follower,for=3500ms --condition outage:on=last-follower,for=3s \
+         --condition down:on=follower,at=3s,for=500ms --condition outage:on=leader,at=3s,for=7s \
+         --seconds 13 --timeout 24",
+    ),
+    // The old leader returns with two lost resumes and a write, after the client has resumed and read on the new majority.
+    (
+        "stale-write-returns",
+        "--libraries --moving-client --step resume:on=leader,at=500ms --step resume:on=leader,at=1800ms \
+         --step delete:at=2800ms --step resume:on=follower,at=4s \
+         --condition stalled-disk:on=follower,for=3500ms --condition outage:on=last-follower,for=3s \
+         --condition down:on=follower,at=3s,for=500ms --condition outage:on=leader,at=3s,for=7s \
+         --seconds 13 --timeout 30",
     ),
     (
         "resume-slow-disk",

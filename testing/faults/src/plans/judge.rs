@@ -29,6 +29,8 @@ const EXPIRY: Margin = Margin { factor: 1.0, slack: 2_000.0 };
 const MIN_SAMPLES: usize = 3;
 /// Ostler replaces a failing leader sooner than ZooKeeper does, and a split vote takes a second election.
 const ELECTIONS_PER_FAULT: u64 = 2;
+/// Timeouts within which a dead client's lock must be free although short faults keep recurring. Each election restarts the timeout.
+const TIMEOUTS_UNTIL_FREED: u32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -157,6 +159,11 @@ impl Judge<'_> {
             Goal::Lock => {
                 let time = own.lock.map_or(f64::INFINITY, |lock| lock.in_service_ms);
                 self.at_most(Measure::Lock, "ms in service until the lock is free", time, self.lock_limit());
+            }
+            Goal::Freed => {
+                let time = own.lock.map_or(f64::INFINITY, |lock| lock.free_ms);
+                let limit = milliseconds(self.plan.timeout * TIMEOUTS_UNTIL_FREED);
+                self.at_most(Measure::Guarantee, "ms until the lock is free", time, limit);
             }
             Goal::Sync => {
                 let limit = 1.5 * milliseconds(self.plan.round_trip());
@@ -334,7 +341,7 @@ mod tests {
 
     #[test]
     fn goals_and_guarantees_need_no_reference() {
-        let changes: [(&str, Measure, Change); 13] = [
+        let changes: [(&str, Measure, Change); 14] = [
             ("--goal sync --condition link:rtt=80ms", Measure::Sync, |o| o.probes[1].sync.median_ms = 160.0),
             ("--goal calm", Measure::Write, |o| o.probes[2].write.median_ms = 6.1),
             ("--goal calm", Measure::Write, |o| o.probes[2].write = Latency::default()),
@@ -344,6 +351,7 @@ mod tests {
             ("--goal catch-up", Measure::Bytes, |o| o.catch_up_bytes = 1_210_000),
             ("--goal lock", Measure::Lock, |o| o.lock = lock(15_100.0)),
             ("--goal lock --servers 1", Measure::Lock, |o| o.lock = lock(13_333.0)),
+            ("--goal freed --only-guarantees", Measure::Guarantee, |o| o.lock = lock(50_100.0)),
             ("--goal serving", Measure::Serving, |o| o.not_serving = 1),
             ("--memory 128", Measure::Memory, |o| o.peak_memory_bytes = 129 << 20),
             ("", Measure::Guarantee, |o| o.lock = lock(9_900.0)),

@@ -23,6 +23,7 @@ mod route;
 mod runner;
 mod seeds;
 mod session;
+mod step;
 mod tls;
 pub mod trial;
 

@@ -3,19 +3,22 @@
 //! The first host has its own proxy, if the system has one. It is cut off from the servers, and the owner sends a delete of its lock.
 //! That connection stays open, as it would behind a load balancer. The owner resumes its session, finds that it still has the lock,
 //! and keeps it. When the first host returns, the delete must not be applied, and the new connection must keep the session.
+//!
+//! A plan may replace this sequence with [steps](super::step), which leave the faults to its conditions.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use ostler_client::connection::{Client, ConnectError, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
-use tokio::task::{spawn_blocking, spawn_local};
-use tokio::time::sleep;
+use tokio::task::{JoinHandle, spawn_blocking, spawn_local};
+use tokio::time::{sleep, timeout};
 
 use super::outcome::Phases;
 use super::plan::Plan;
 use super::route::{Endpoints, Route};
 use super::session::Context;
+use super::step::{Action, Role, Step};
 use crate::{Failure, Result, network};
 
 /// The host that is cut off.
@@ -31,12 +34,18 @@ const REST: Duration = Duration::from_millis(100);
 pub struct MovingClient {
     context: Rc<Context>,
     servers: u8,
+    steps: Vec<Step>,
     /// Whether nothing else in the plan can cost a client its connection.
     is_undisturbed: bool,
     old: Client,
     _old_route: Route,
     route: Route,
     resumed: Option<Client>,
+    /// The connections of earlier resumes, which stay open.
+    abandoned: Vec<Client>,
+    deletes: Vec<JoinHandle<()>>,
+    /// Whether a delete was sent before the last resume, and may have preceded it. The first read decides that.
+    may_have_released: bool,
     violations: Vec<String>,
 }
 
@@ -60,11 +69,15 @@ impl MovingClient {
         Ok(MovingClient {
             context: context.clone(),
             servers: plan.servers,
+            steps: plan.steps.clone(),
             is_undisturbed: plan.conditions.is_empty() && plan.loads.is_empty(),
             old,
             _old_route: old_route,
             route: Route::open(&context.endpoints).await?,
             resumed: None,
+            abandoned: Vec::new(),
+            deletes: Vec::new(),
+            may_have_released: false,
             violations: Vec::new(),
         })
     }
@@ -79,24 +92,67 @@ impl MovingClient {
             })?;
             sleep(REST).await;
         }
-        self.cut_off(true).await?;
-        let (old, cut_until) = (self.old.clone(), timeline.elapsed() + CUT);
-        let delete = spawn_local({
-            let timeline = timeline.clone();
-            async move {
-                let reply = old.delete(LOCK, -1).await;
-                timeline.record(format!("the moving client's old delete ends with {reply:?}"));
-            }
-        });
-        sleep(PATIENCE).await;
-        if self.holds_lock_until(|| timeline.elapsed() >= cut_until).await {
-            self.cut_off(false).await?;
+        let is_held = if self.steps.is_empty() {
+            self.leave_first_host().await?
+        } else {
+            self.take_steps(phases).await
+        };
+        if is_held {
             let limit = timeline.elapsed() + self.context.timeout;
-            let is_over =
-                || timeline.elapsed() >= phases.end && (delete.is_finished() || timeline.elapsed() >= limit);
-            self.holds_lock_until(is_over).await;
+            let deletes = std::mem::take(&mut self.deletes);
+            let is_settled = || deletes.iter().all(JoinHandle::is_finished) || timeline.elapsed() >= limit;
+            self.holds_lock_until(|| timeline.elapsed() >= phases.end && is_settled()).await;
         }
         Ok(self.violations)
+    }
+
+    /// Returns false if the lock or the session is lost.
+    async fn leave_first_host(&mut self) -> Result<bool> {
+        let timeline = self.context.timeline.clone();
+        self.cut_off(true).await?;
+        let cut_until = timeline.elapsed() + CUT;
+        self.send_delete(self.old.clone());
+        sleep(PATIENCE).await;
+        let is_held = self.holds_lock_until(|| timeline.elapsed() >= cut_until).await;
+        self.cut_off(false).await?;
+        Ok(is_held)
+    }
+
+    /// Returns false if the session is lost.
+    async fn take_steps(&mut self, phases: Phases) -> bool {
+        let (timeline, mut is_resuming) = (self.context.timeline.clone(), false);
+        for Step { text, action, at } in std::mem::take(&mut self.steps) {
+            let time_left = || (phases.begin + at).saturating_sub(timeline.elapsed());
+            if is_resuming && let Ok(None) = timeout(time_left(), self.client()).await {
+                return false;
+            }
+            // A request would precede the delete, and could get its connection closed.
+            sleep(time_left()).await;
+            timeline.record(format!("the moving client takes the step {text}"));
+            is_resuming = action != Action::Delete;
+            match action {
+                Action::Resume(role) => {
+                    self.abandoned.extend(self.resumed.take());
+                    self.route.start_at(usize::from(role == Role::Follower));
+                }
+                Action::Delete => {
+                    self.abandoned.extend(self.resumed.take());
+                    self.may_have_released = true;
+                    self.send_delete(self.abandoned.last().unwrap_or(&self.old).clone());
+                }
+                Action::StaleDelete if self.client().await.is_none() => return false,
+                Action::StaleDelete => self.send_delete(self.old.clone()),
+            }
+        }
+        true
+    }
+
+    fn send_delete(&mut self, connection: Client) {
+        let timeline = self.context.timeline.clone();
+        self.deletes.push(spawn_local(async move {
+            let reply = connection.delete(LOCK, -1).await;
+            timeline.record(format!("the moving client's old delete ends with {reply:?}"));
+        }));
     }
 
     async fn cut_off(&self, is_active: bool) -> Result<()> {
@@ -112,11 +168,13 @@ impl MovingClient {
     async fn holds_lock_until(&mut self, is_over: impl Fn() -> bool) -> bool {
         while let Some(client) = self.client().await {
             let is_last = is_over();
-            match check_lock(&client).await {
+            match self.check_or_retake_lock(&client).await {
                 Ok(()) if is_last => return true,
                 Ok(()) => {}
                 Err(Error::Server(ErrorCode::NoNode)) => {
-                    self.violate("a delete from before a session was resumed has freed its lock".into());
+                    self.violate(
+                        "a delete of an earlier connection has freed the lock of a resumed session".into(),
+                    );
                     return false;
                 }
                 Err(Error::Server(code)) if code != ErrorCode::SessionMoved => {}
@@ -131,6 +189,19 @@ impl MovingClient {
             sleep(REST).await;
         }
         false
+    }
+
+    async fn check_or_retake_lock(&mut self, client: &Client) -> std::result::Result<(), Error> {
+        match check_lock(client).await {
+            Err(Error::Server(ErrorCode::NoNode)) if self.may_have_released => {
+                client.create(LOCK, &[], &open_acl(), CreateMode::Ephemeral).await?;
+            }
+            other => other?,
+        }
+        if std::mem::take(&mut self.may_have_released) {
+            self.context.timeline.record("the moving client has verified its lock");
+        }
+        Ok(())
     }
 
     /// Returns the new connection, after resuming the session if necessary, or `None` if the session has expired.

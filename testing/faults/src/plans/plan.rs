@@ -12,6 +12,7 @@ use super::contest::caller::Library;
 use super::load::{Kind, Load};
 use super::outcome::PLACEMENT;
 use super::parameters::{Parsed, duration};
+use super::step::Step;
 use crate::client;
 use crate::workload::Workload;
 
@@ -49,6 +50,8 @@ pub enum Goal {
     CatchUp,
     /// The dead client's lock is free within 1.5 timeouts of time in service (1.1 on a standalone server)
     Lock,
+    /// The dead client's lock is free within five timeouts of its death. This counts as a guarantee
+    Freed,
     /// The median sync of each client takes at most 1.5 round trips between servers
     Sync,
     /// Every server serves at the end of the fault phase
@@ -81,6 +84,9 @@ pub struct Options {
     /// Let a client that holds a lock send a delete from a host that is cut off, and resume its session from another
     #[arg(long)]
     moving_client: bool,
+    /// Let the moving client take these steps instead: resume:on=leader|follower, delete or stale-delete. Each takes at=1s
+    #[arg(long, value_name = "KIND:KEY=VALUE,...")]
+    step: Vec<Step>,
     /// Let real client libraries contend for locks: all, or those listed
     #[arg(long, value_name = "LIBRARY,...", value_delimiter = ',', num_args = 0..=1, require_equals = true)]
     libraries: Option<Vec<Library>>,
@@ -134,6 +140,7 @@ pub struct Plan {
     pub memory_mib: Option<u64>,
     pub dead_client: bool,
     pub moving_client: bool,
+    pub steps: Vec<Step>,
     pub libraries: BTreeSet<Library>,
     pub late_resume: Option<Duration>,
     pub idle: Option<Duration>,
@@ -159,6 +166,7 @@ impl Plan {
             memory_mib: None,
             dead_client: false,
             moving_client: false,
+            steps: Vec::new(),
             libraries: BTreeSet::new(),
             late_resume: None,
             idle: None,
@@ -184,6 +192,7 @@ impl Plan {
         self.memory_mib = options.memory.or(self.memory_mib);
         self.dead_client |= options.dead_client;
         self.moving_client |= options.moving_client;
+        self.steps.extend_from_slice(&options.step);
         if let Some(listed) = &options.libraries {
             let libraries = if listed.is_empty() { Library::value_variants() } else { listed };
             self.libraries = libraries.iter().copied().collect();
@@ -268,6 +277,12 @@ impl Plan {
         {
             return Err("--late-resume needs --libraries, and a time within the fault phase".into());
         }
+        if !self.steps.is_empty() && !self.moving_client {
+            return Err("--step needs --moving-client".into());
+        }
+        if !self.steps.iter().map(|step| step.at).chain([self.length]).is_sorted_by(|one, next| one < next) {
+            return Err("each --step must follow the previous one, within the fault phase".into());
+        }
         if self.idle.is_some_and(|time| time >= self.length) {
             return Err("--idle must end within the fault phase".into());
         }
@@ -293,7 +308,7 @@ impl Plan {
         }
         for goal in &self.goals {
             let missing = match goal {
-                Goal::Lock if !self.dead_client => "--dead-client",
+                Goal::Lock | Goal::Freed if !self.dead_client => "--dead-client",
                 Goal::Placed if self.servers == 1 || self.length <= PLACEMENT => {
                     "followers and more than 30 --seconds"
                 }
@@ -317,6 +332,7 @@ impl fmt::Display for Plan {
         f.write_str(if self.tls { " --tls" } else { "" })?;
         f.write_str(if self.dead_client { " --dead-client" } else { "" })?;
         f.write_str(if self.moving_client { " --moving-client" } else { "" })?;
+        self.steps.iter().try_for_each(|step| write!(f, " --step {}", step.text))?;
         if self.libraries.len() == Library::value_variants().len() {
             f.write_str(" --libraries")?;
         } else if !self.libraries.is_empty() {
@@ -377,9 +393,11 @@ mod tests {
         let text = "--servers 3 --seconds 9 --timeout 2 --workload set,lock --clients 2 --client own --rng-seed 7 \
                     --set snapCount=50 --condition wipe";
         assert_eq!(Plan::parse(text).unwrap().to_string(), text);
-        for options in
-            ["--libraries --late-resume 1500ms --idle 500ms", "--libraries=c,zookeeper --only-guarantees"]
-        {
+        for options in [
+            "--moving-client --step resume:on=leader,at=1s --step stale-delete:at=2s",
+            "--libraries --late-resume 1500ms --idle 500ms",
+            "--libraries=c,zookeeper --only-guarantees",
+        ] {
             let text = format!("--servers 3 --seconds 9 --timeout 6 {options}");
             assert_eq!(Plan::parse(&text).unwrap().to_string(), text);
         }
@@ -391,6 +409,10 @@ mod tests {
             "--servers 1 --condition outage",
             "--condition pause:at=8s",
             "--goal lock",
+            "--goal freed",
+            "--step delete:at=1s",
+            "--moving-client --step delete:at=8s",
+            "--moving-client --step delete:at=2s --step resume:on=leader,at=1s",
             "--goal catch-up",
             "--condition wipe",
             "--client own",

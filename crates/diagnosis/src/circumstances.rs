@@ -1,5 +1,7 @@
 //! What the servers know about a session's failure beyond its [`Record`] and [`Life`], which cannot get new fields.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Life, Record};
@@ -27,6 +29,9 @@ pub struct Circumstances {
     /// Since 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_handshakes: Option<FailedHandshakes>,
+    /// The servers that were short of CPU time before an expiry. Since 0.7.0.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub starved_servers: BTreeSet<i64>,
 }
 
 /// The number of requests that an ACL has denied, and the last of them.
@@ -78,6 +83,11 @@ impl Circumstances {
     pub fn is_empty(&self) -> bool {
         *self == Circumstances::default()
     }
+
+    /// Whether the session's server or a majority was short of CPU time. Other servers cannot have delayed the session.
+    pub(crate) fn is_starved(&self, life: &Life) -> bool {
+        self.starved_servers.contains(&life.owner) || 2 * self.starved_servers.len() > life.witnesses.len()
+    }
 }
 
 impl FullRecord {
@@ -116,6 +126,7 @@ impl Life {
                     ..std::cmp::max_by_key(one, other, |it| it.until_ms)
                 });
             merged.outage_ms = merged.outage_ms.max(theirs.outage_ms);
+            merged.starved_servers.extend(theirs.starved_servers);
         }
         Some((life, merged))
     }

@@ -26,6 +26,7 @@ mod proxies;
 mod record_json;
 mod report;
 mod saved;
+mod starvation;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -128,6 +129,7 @@ struct Records {
     stalls: VecDeque<Stall>,
     /// The start and end of the newest of them. The wall clock may have been set during it.
     last_stall: Option<(MonoTime, MonoTime)>,
+    starvation: starvation::Starvation,
     proxies: Proxies,
     hosts: Hosts,
     margins: margins::Margins,

@@ -150,6 +150,13 @@ impl Recorder {
         };
         circumstances.failed_handshakes =
             absence.and_then(|(peer, from_ms)| records.failed_handshakes(peer.ip(), from_ms..=until_ms));
+        if let Some(ended) = ended.filter(|ended| ended.cause == Some(EndCause::Expired)) {
+            // A new leader dates the last contact at its election, which may follow the loss of the connection.
+            let from_ms = ended.last_heard_ms.saturating_sub(ended.timeout_ms.into());
+            circumstances
+                .starved_servers
+                .extend(records.starvation.overlaps(from_ms, until_ms).then_some(server));
+        }
         let record = Record {
             version: VERSION,
             state: if row.is_some() { diagnosis::State::Live } else { diagnosis::State::Ended },

@@ -225,6 +225,21 @@ fn stalls_are_reported_for_the_sessions_that_they_overlap() {
 }
 
 #[test]
+fn a_lack_of_cpu_time_is_reported_for_the_expiries_that_follow_it() {
+    let recorder = recorder(10);
+    for second in 1..200 {
+        let wait = if (50..=60).contains(&second) { 700 } else { 20 };
+        recorder.waited_for_cpu(Millis(wait), MonoTime(1_000 + second * 1_000));
+    }
+    let starved = |cause, second| {
+        end_by(&recorder, second, cause, T0 + second * 1_000);
+        described(&recorder, second).unwrap()["circumstances"]["starved_servers"] == json!([3])
+    };
+    assert_eq!([40, 49, 70, 90].map(|second| starved(EndCause::Expired, second)), [false, true, true, false]);
+    assert!(!starved(EndCause::Closed, 55));
+}
+
+#[test]
 fn a_clock_that_is_set_during_a_stall_does_not_shift_it() {
     let (recorder, now) = (recorder(10), MonoTime(8_000));
     recorder.stalled(Millis(6_000), now);

@@ -2,7 +2,7 @@
 
 use super::{Cause, Culprit, client_error, silence};
 use crate::circumstances::Circumstances;
-use crate::format::seconds;
+use crate::format::{seconds, server_list};
 use crate::record::{Connection, End, Life, Stall};
 
 const SLOW_HANDSHAKE: &str = "The handshake had taken more than half a second. It is a replicated write, so check `ostler events` \
@@ -83,6 +83,9 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
     } else {
         format!("The {client} did not reconnect within its timeout of {timeout}.{back} {advice}")
     };
+    if let Some(starvation) = starvation(life, verdict.cause, circumstances) {
+        return format!("{starvation} {too_late}");
+    }
     if let Some(Culprit::Outage { for_ms }) = culprit {
         return format!(
             "The servers were down or had no quorum for {}: `ostler events` shows this outage. The session was kept, and its \
@@ -207,4 +210,30 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
         ),
     };
     explanation + &outage
+}
+
+/// Blames the servers' processors, if they were short and that can look like `cause`.
+fn starvation(life: &Life, cause: Cause, circumstances: &Circumstances) -> Option<String> {
+    let server = life.owner;
+    let effect = match cause {
+        _ if !circumstances.is_starved(life) => return None,
+        Cause::ServerCutOff => {
+            format!("Server {server} lost contact with the quorum, and disconnected its clients.")
+        }
+        Cause::ServerUnreachable => {
+            format!("The leader had no contact with server {server}, which owned the session.")
+        }
+        Cause::SlowHandshake => format!("The client gave up waiting for its handshake with server {server}."),
+        Cause::ClientGone => format!(
+            "The connection to server {server} was closed from the client side, either for lack of replies or because a process exited."
+        ),
+        Cause::Unknown => {
+            format!("No responding server recorded what happened to the connection to server {server}.")
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "CPU time was short on {} before the expiry: check the CPU limit, other load on the machine, and swapping. {effect}",
+        server_list(&Vec::from_iter(circumstances.starved_servers.iter().copied()))
+    ))
 }

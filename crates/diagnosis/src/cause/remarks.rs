@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Cause;
-use crate::circumstances::{Denied, FailedHandshakes, LimitReached};
+use crate::circumstances::{Circumstances, Denied, FailedHandshakes, LimitReached};
 use crate::format::{Several, counted, seconds, size, times};
 use crate::record::{Connection, End, Life, Notes, Packet, Series, Slowed};
 
@@ -103,7 +103,7 @@ pub(super) fn failed_handshakes(life: &Life, cause: Cause, failed: &FailedHandsh
 }
 
 /// Returns sentences about additional findings, each with its remedy.
-pub(super) fn remarks(life: &Life, cause: Cause) -> String {
+pub(super) fn remarks(life: &Life, cause: Cause, circumstances: &Circumstances) -> String {
     let sum = |count: fn(&Connection) -> u32| life.connections.iter().map(count).sum::<u32>();
     let mut remarks = String::new();
     let Notes {
@@ -168,7 +168,7 @@ pub(super) fn remarks(life: &Life, cause: Cause) -> String {
     });
     let (late_times, longest) =
         late.fold((0, 0), |(times, longest), late| (times + late.times, longest.max(late.longest_ms)));
-    if late_times > 0 && cause != Cause::ServerStalled {
+    if late_times > 0 && cause != Cause::ServerStalled && !circumstances.is_starved(life) {
         remarks.push_str(&format!(
             " Heartbeats had been late {} before, with gaps of up to {}: this indicates client pauses or \
              network delays.",

@@ -335,6 +335,37 @@ fn a_proxy_is_named_if_it_has_failed_or_may_have() {
 }
 
 #[test]
+fn starved_servers_are_blamed_instead_of_the_network() {
+    for finding in ["server_cut_off", "server_unreachable", "slow_handshake", "client_gone", "unknown"] {
+        let starved = json!({ "starved_servers": [1], "outage_ms": 3_000 });
+        let Diagnosis { cause, explanation } = with_evidence(json!({ "finding": finding }), starved, false);
+        assert_eq!(cause, Cause::of_finding(finding));
+        assert!(explanation.starts_with("CPU time was short on server 1 "), "{explanation}");
+        assert!(!explanation.contains("network"), "{explanation}");
+    }
+    for finding in ["client_silent", "client_misbehaved", "server_stopped", "rebalanced"] {
+        let explain = |circumstances| with_evidence(json!({ "finding": finding }), circumstances, false);
+        assert_eq!(explain(json!({ "starved_servers": [1] })), explain(json!({})));
+    }
+}
+
+#[test]
+fn starvation_counts_on_the_server_of_the_session_or_on_a_majority() {
+    let blames_cpu = |starved: &[i64]| {
+        let report = |server| {
+            let mut circumstances = Circumstances::default();
+            circumstances.starved_servers.extend(starved.iter().filter(|&&id| id == server));
+            let logged = json!({ "end": { "evidence": { "finding": "server_cut_off" } } });
+            FullRecord::new(record(server, logged), circumstances)
+        };
+        let (life, merged) =
+            Life::with_circumstances("0x1".to_owned(), [1, 2, 3].map(report).into()).unwrap();
+        diagnose_with(&life, &merged).explanation.contains("CPU time")
+    };
+    assert_eq!([&[][..], &[2], &[1], &[2, 3]].map(blames_cpu), [false, false, true, true]);
+}
+
+#[test]
 fn an_outage_replaces_the_advice_about_the_connection_string() {
     for (finding, part) in [
         ("server_stopped", "The servers were down or had no quorum for 23 s"),

@@ -207,6 +207,7 @@ impl Measurements {
             apply,
             output: self.output.close(now.since(self.unread_since.unwrap_or(now)), now),
         };
+        view.replica.recorder().waited_for_cpu(self.times.cpu_wait(), now);
         for link in self.links.values_mut() {
             link.round_trip = link.samples.close(now);
         }

@@ -1,10 +1,12 @@
 //! Decides where Ostler is clearly worse than its reference, misses a goal, or violates a guarantee.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 
 use super::condition::{Fault, Target};
+use super::contest::caller::Library;
 use super::outcome::{Latency, Outcome, PLACEMENT, Probe, milliseconds};
 use super::plan::{Goal, Plan, System, name};
 
@@ -29,6 +31,8 @@ const EXPIRY: Margin = Margin { factor: 1.0, slack: 2_000.0 };
 const MIN_SAMPLES: usize = 3;
 /// Ostler replaces a failing leader sooner than ZooKeeper does, and a split vote takes a second election.
 const ELECTIONS_PER_FAULT: u64 = 2;
+/// The crate `zookeeper` waits this long for a handshake, whatever its session timeout.
+const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(2);
 /// Timeouts within which a dead client's lock must be free although short faults keep recurring. Each election restarts the timeout.
 const TIMEOUTS_UNTIL_FREED: u32 = 5;
 
@@ -117,7 +121,12 @@ impl Judge<'_> {
 
     fn sessions(&mut self, zookeeper: &Outcome) {
         let (Some(ours), Some(theirs)) = (&self.outcome.contest, &zookeeper.contest) else { return };
-        for contender in ours.lost.difference(&theirs.lost) {
+        // ZooKeeper answers a resume without a commit.
+        let (is_slow, impatient) =
+            (self.plan.may_delay_resumes(SHORTEST_HANDSHAKE), name(&Library::Zookeeper) + "/");
+        for contender in
+            ours.lost.difference(&theirs.lost).filter(|it| !(is_slow && it.starts_with(&impatient)))
+        {
             self.find(
                 Measure::Session(contender.clone()),
                 format!("{contender} lost a session that ZooKeeper keeps"),
@@ -376,6 +385,20 @@ mod tests {
             [System::Ostler, System::Proxied].map(|system| (system, Measure::Session("go".into())))
         );
         assert_eq!(of(go), []);
+    }
+
+    #[test]
+    fn slow_disks_excuse_only_the_sessions_of_the_crate_zookeeper() {
+        let lost: Change = |o| {
+            o.contest.get_or_insert_default().lost =
+                ["zookeeper/idle".into(), "zookeeper-client/idle".into()].into()
+        };
+        let none: Change = |o| o.contest = Some(Default::default());
+        let count = |plan| found(plan, &[(System::Zookeeper, none), (System::Ostler, lost)]).len();
+        assert_eq!(
+            ["", "--condition slow-disk:sync=200ms", "--condition stalled-disk"].map(count),
+            [2, 2, 1]
+        );
     }
 
     #[test]

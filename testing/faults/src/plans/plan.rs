@@ -248,6 +248,14 @@ impl Plan {
         self.conditions.iter().map(of).max().unwrap_or_default()
     }
 
+    /// Whether a disk may delay a resume for this long. A resume waits for the commit in progress, and then for its own.
+    pub fn may_delay_resumes(&self, time: Duration) -> bool {
+        self.conditions.iter().any(|condition| match condition.fault {
+            Fault::SlowDisk(sync) | Fault::DecayingDisk(sync) => 2 * sync >= time,
+            fault => fault == Fault::StalledDisk,
+        })
+    }
+
     pub fn has_bulk_writes(&self) -> bool {
         self.loads.iter().any(|load| !matches!(load.kind, Kind::Readers { .. }))
     }

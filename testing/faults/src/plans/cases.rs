@@ -116,11 +116,11 @@ pub const CASES: &[(&str, &str)] = &[
     // The old leader returns with two lost resumes and a write, after the client has resumed and read on the new majority.
     (
         "stale-write-returns",
-        "--libraries --moving-client --step resume:on=leader,at=500ms --step resume:on=leader,at=1800ms \
-         --step delete:at=2800ms --step resume:on=follower,at=4s \
+        "--libraries --moving-client --step resume:on=leader,at=500ms --step resume:on=leader,at=1500ms \
+         --step delete:at=2500ms --step resume:on=follower,at=4s \
          --condition stalled-disk:on=follower,for=3500ms --condition outage:on=last-follower,for=3s \
          --condition down:on=follower,at=3s,for=500ms --condition outage:on=leader,at=3s,for=7s \
-         --seconds 13 --timeout 30",
+         --seconds 14 --timeout 40",
     ),
     (
         "resume-slow-disk",

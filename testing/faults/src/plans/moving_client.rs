@@ -26,7 +26,7 @@ pub const FIRST_HOST: u8 = 253;
 const LOCK: &str = "/kept-lock";
 /// The first host is cut off for this long, and at least until the owner has found its lock.
 const CUT: Duration = Duration::from_secs(3);
-/// The owner waits this long for the reply to its delete.
+/// The owner waits this long for the reply to its delete, and before it replaces a lost connection.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The pause between the owner's requests.
 const REST: Duration = Duration::from_millis(100);
@@ -40,6 +40,8 @@ pub struct MovingClient {
     old: Client,
     _old_route: Route,
     route: Route,
+    /// The only endpoint for resumes, if a step has chosen one. An attempt on the old leader would void the stale write there.
+    endpoint: Option<usize>,
     resumed: Option<Client>,
     /// The connections of earlier resumes, which stay open.
     abandoned: Vec<Client>,
@@ -74,6 +76,7 @@ impl MovingClient {
             old,
             _old_route: old_route,
             route: Route::open(&context.endpoints).await?,
+            endpoint: None,
             resumed: None,
             abandoned: Vec::new(),
             deletes: Vec::new(),
@@ -126,14 +129,13 @@ impl MovingClient {
             if is_resuming && let Ok(None) = timeout(time_left(), self.client()).await {
                 return false;
             }
-            // A request would precede the delete, and could get its connection closed.
             sleep(time_left()).await;
             timeline.record(format!("the moving client takes the step {text}"));
             is_resuming = action != Action::Delete;
             match action {
                 Action::Resume(role) => {
                     self.abandoned.extend(self.resumed.take());
-                    self.route.start_at(usize::from(role == Role::Follower));
+                    self.endpoint = Some(usize::from(role == Role::Follower));
                 }
                 Action::Delete => {
                     self.abandoned.extend(self.resumed.take());
@@ -184,6 +186,8 @@ impl MovingClient {
                     if self.is_undisturbed {
                         self.violate(format!("the connection that resumed a session was displaced: {error}"));
                     }
+                    // An immediate resume would void a stale write that is about to be applied.
+                    sleep(PATIENCE).await;
                 }
             }
             sleep(REST).await;
@@ -207,6 +211,9 @@ impl MovingClient {
     /// Returns the new connection, after resuming the session if necessary, or `None` if the session has expired.
     async fn client(&mut self) -> Option<Client> {
         while self.resumed.is_none() {
+            if let Some(endpoint) = self.endpoint {
+                self.route.start_at(endpoint);
+            }
             let options = ConnectOptions {
                 session_timeout: self.context.timeout,
                 connect_timeout: self.context.timeout / 3,

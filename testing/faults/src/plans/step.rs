@@ -17,7 +17,7 @@ pub struct Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Leaves the connection open, and resumes the session on this server, or else on the following ones.
+    /// Leaves the connection open, and resumes the session on this server.
     Resume(Role),
     /// Deletes the lock through the newest connection, and does nothing more until the next resume.
     Delete,

@@ -1,8 +1,8 @@
 //! Decides where Ostler is clearly worse than its reference, misses a goal, or violates a guarantee.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use clap::ValueEnum as _;
 use serde::Serialize;
 
 use super::condition::{Fault, Target};
@@ -31,8 +31,6 @@ const EXPIRY: Margin = Margin { factor: 1.0, slack: 2_000.0 };
 const MIN_SAMPLES: usize = 3;
 /// Ostler replaces a failing leader sooner than ZooKeeper does, and a split vote takes a second election.
 const ELECTIONS_PER_FAULT: u64 = 2;
-/// The crate `zookeeper` waits this long for a handshake, whatever its session timeout.
-const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(2);
 /// Timeouts within which a dead client's lock must be free although short faults keep recurring. Each election restarts the timeout.
 const TIMEOUTS_UNTIL_FREED: u32 = 5;
 
@@ -121,12 +119,10 @@ impl Judge<'_> {
 
     fn sessions(&mut self, zookeeper: &Outcome) {
         let (Some(ours), Some(theirs)) = (&self.outcome.contest, &zookeeper.contest) else { return };
-        // ZooKeeper answers a resume without a commit.
-        let (is_slow, impatient) =
-            (self.plan.may_delay_resumes(SHORTEST_HANDSHAKE), name(&Library::Zookeeper) + "/");
-        for contender in
-            ours.lost.difference(&theirs.lost).filter(|it| !(is_slow && it.starts_with(&impatient)))
-        {
+        let excused = Library::value_variants().iter().filter(|&&library| self.plan.may_exhaust(library));
+        let excused: Vec<_> = excused.map(|library| name(library) + "/").collect();
+        let is_excused = |contender: &str| excused.iter().any(|prefix| contender.starts_with(prefix));
+        for contender in ours.lost.difference(&theirs.lost).filter(|contender| !is_excused(contender)) {
             self.find(
                 Measure::Session(contender.clone()),
                 format!("{contender} lost a session that ZooKeeper keeps"),
@@ -234,7 +230,7 @@ impl Judge<'_> {
         // ZooKeeper's late expiry saves sessions in a blackout of about the timeout.
         let is_marginal =
             own.blackouts.iter().any(|it| it.length_ms + EXPIRY.slack > milliseconds(plan.timeout));
-        if is_proxied || !is_marginal {
+        if is_proxied || !(is_marginal || plan.may_exhaust(Library::ZookeeperClient)) {
             check(Measure::LostSessions, "lost sessions", INCIDENTS, &|o| o.incidents.lost_sessions as f64);
         }
         for code in own.incidents.errors.keys().filter(|&code| !other.incidents.errors.contains_key(code)) {
@@ -388,13 +384,14 @@ mod tests {
     }
 
     #[test]
-    fn slow_disks_excuse_only_the_sessions_of_the_crate_zookeeper() {
+    fn slow_disks_excuse_only_the_libraries_that_give_up() {
         let lost: Change = |o| {
             o.contest.get_or_insert_default().lost =
                 ["zookeeper/idle".into(), "zookeeper-client/idle".into()].into()
         };
         let none: Change = |o| o.contest = Some(Default::default());
         let count = |plan| found(plan, &[(System::Zookeeper, none), (System::Ostler, lost)]).len();
+        assert_eq!(count("--condition stalled-disk --seconds 11"), 0);
         assert_eq!(
             ["", "--condition slow-disk:sync=200ms", "--condition stalled-disk"].map(count),
             [2, 2, 1]

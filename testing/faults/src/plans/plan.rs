@@ -248,10 +248,18 @@ impl Plan {
         self.conditions.iter().map(of).max().unwrap_or_default()
     }
 
-    /// Whether a disk may delay a resume for this long. A resume waits for the commit in progress, and then for its own.
-    pub fn may_delay_resumes(&self, time: Duration) -> bool {
-        self.conditions.iter().any(|condition| match condition.fault {
-            Fault::SlowDisk(sync) | Fault::DecayingDisk(sync) => 2 * sync >= time,
+    /// Whether slow disks may keep a library from resuming until it gives up its session. ZooKeeper answers a resume without a commit.
+    pub fn may_exhaust(&self, library: Library) -> bool {
+        // The library's wait for one handshake, and the time for which it retries.
+        let (handshake, retries) = match library {
+            Library::Zookeeper => (Duration::from_secs(2), Duration::ZERO),
+            Library::ZookeeperClient => (self.timeout / 3, self.timeout),
+            _ => return false,
+        };
+        let mut lasting = self.conditions.iter().filter(|it| it.lasts.unwrap_or(self.length) > retries);
+        lasting.any(|condition| match condition.fault {
+            // A resume waits for the commit in progress, and then for its own.
+            Fault::SlowDisk(sync) | Fault::DecayingDisk(sync) => 2 * sync >= handshake,
             fault => fault == Fault::StalledDisk,
         })
     }

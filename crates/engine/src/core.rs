@@ -459,7 +459,7 @@ impl Core {
                 // A server that has stepped down never leads again in the same term. The sender forwards its commands
                 // again when it learns of the next leader, so the frame is dropped.
             }
-            PeerFrame::NotLeading { .. } | PeerFrame::Obsolete => {}
+            PeerFrame::Obsolete => {}
             PeerFrame::Report(report) => self.handle_report(node, report, now),
             PeerFrame::ReportAck { number, commit } => {
                 if self.replicator.leader() == Some(node) {

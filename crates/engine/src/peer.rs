@@ -125,12 +125,6 @@ pub enum PeerFrame {
         /// Since version 7.
         tickets: Tickets,
     },
-    /// Rejects forwarded commands because the sender does not lead in that term. Sent only by servers with protocol
-    /// version 1, and ignored.
-    NotLeading {
-        /// Term of the rejected frame.
-        term: Term,
-    },
     /// A follower's session activity, for the leader.
     Report(Report),
     /// The leader has processed a report, and a majority has since confirmed its leadership.
@@ -176,7 +170,7 @@ pub enum PeerFrame {
     Waits(Vec<(SessionId, Millis)>),
     /// The paths with many persistent watchers on the sender. Since version 7.
     Watched(Vec<WatchedPath>),
-    /// A frame with which 0.4.0 and 0.5.0 shorten timeouts, or 0.5.0 and 0.6.0 answer resumes early. It is ignored, and never sent.
+    /// A frame that only earlier releases send, and that is ignored.
     Obsolete,
     /// The sender was restarted with these edited `server.N` lines. Since version 8.
     EditedLines(ServerLines),
@@ -250,10 +244,6 @@ impl PeerFrame {
                     tickets.put(&mut out);
                 }
                 out.put_slice(commands);
-            }
-            PeerFrame::NotLeading { term } => {
-                out.put_u8(kind::NOT_LEADING);
-                out.put_u64(term.0);
             }
             PeerFrame::Report(report) => {
                 out.reserve(48 + 12 * report.touches.len());
@@ -374,7 +364,6 @@ impl PeerFrame {
                     .try_for_each(|(run, _)| CommandBuffer::check_forwarded(&bytes[run]))?;
                 return Ok(PeerFrame::Forward { term, commands: bytes, tickets });
             }
-            kind::NOT_LEADING => PeerFrame::NotLeading { term: Term(bytes.try_get_u64().map_err(cut)?) },
             kind::REPORT => {
                 let number = bytes.try_get_u64().map_err(cut)?;
                 let clock = if has_clock { Some(bytes.try_get_u64().map_err(cut)?) } else { None };
@@ -421,7 +410,9 @@ impl PeerFrame {
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
             }
-            kind::SILENCES | kind::DETACHED | kind::RECEIVED => return Ok(PeerFrame::Obsolete),
+            kind::NOT_LEADING | kind::SILENCES | kind::DETACHED | kind::RECEIVED => {
+                return Ok(PeerFrame::Obsolete);
+            }
             kind::EDITED_LINES => {
                 let mut fields = Fields(&bytes);
                 let lines = fields.lines().ok().filter(|_| fields.0.is_empty());
@@ -482,7 +473,6 @@ mod tests {
         let used = TenantUse { sessions: 1, watches: 2, writes_per_second: 3 };
         vec![
             PeerFrame::Forward { term: Term(3), commands: commands.clone(), tickets: Tickets::default() },
-            PeerFrame::NotLeading { term: Term(3) },
             PeerFrame::Report(report.clone()),
             PeerFrame::Report(Report { clock: Some(MonoTime(u64::MAX - 1)), ..report }),
             PeerFrame::ReportAck { number: 7, commit: LogIndex(9) },
@@ -526,7 +516,7 @@ mod tests {
 
     #[test]
     fn the_obsolete_frames_of_earlier_releases_are_accepted() {
-        for kind in [kind::SILENCES, kind::DETACHED, kind::RECEIVED] {
+        for kind in [kind::NOT_LEADING, kind::SILENCES, kind::DETACHED, kind::RECEIVED] {
             let frame = [&[1, kind][..], &[0; 28]].concat();
             assert_eq!(PeerFrame::decode(frame.into()).unwrap(), PeerFrame::Obsolete);
         }
@@ -593,7 +583,6 @@ mod tests {
         assert_eq!(bytes_with_clock[2..10], bytes[2..10]);
         assert_eq!(bytes_with_clock[10..18], (u64::MAX - 1).to_be_bytes());
         assert_eq!(bytes_with_clock[18..], bytes[10..]);
-        assert_eq!(PeerFrame::NotLeading { term: Term(2) }.encode()[..], [1, 3, 0, 0, 0, 0, 0, 0, 0, 2]);
         assert_eq!(PeerFrame::NotMember { index: LogIndex(2) }.encode()[..], [1, 8, 0, 0, 0, 0, 0, 0, 0, 2]);
         assert_eq!(PeerFrame::Memory { is_short: true }.encode()[..], [1, 10, 1]);
     }

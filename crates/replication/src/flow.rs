@@ -197,12 +197,10 @@ impl Replicator {
     /// Entries from the disk have a window of their own (`catch_up`).
     fn probe_full_window(&mut self, node: u64) -> bool {
         let progress = self.follower(node);
-        progress.state == ProgressState::Replicate && progress.is_paused() && self.send_empty_append(node)
-    }
-
-    /// Sends an append without entries that follows those sent so far. Returns whether it did.
-    fn send_empty_append(&mut self, node: u64) -> bool {
-        let index = self.follower(node).next_idx - 1;
+        if progress.state != ProgressState::Replicate || !progress.is_paused() {
+            return false;
+        }
+        let index = progress.next_idx - 1;
         let raft = &mut self.node.raft;
         let Ok(log_term @ 1..) = raft.raft_log.term(index) else { return false };
         let append = Message {

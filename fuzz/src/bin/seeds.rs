@@ -333,7 +333,6 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
             [(1.into(), ostler_types::member::ServerSpec::parse("a:1:2;3").unwrap())].into(),
         ),
         PeerFrame::Prospective(4.into()),
-        PeerFrame::NotLeading { term: Term(3) },
         PeerFrame::Report(Report {
             number: 1,
             touches: vec![(SessionId(1), 2)],

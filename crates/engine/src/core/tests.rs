@@ -681,7 +681,7 @@ fn a_server_that_does_not_lead_is_not_asked_twice_in_a_term() {
     };
     assert_eq!(forwards(&world), 1);
     let (term, now) = (world.core(2).replicator.term(), world.now);
-    world.core(2).frame(NodeId(1), PeerFrame::NotLeading { term }.encode(), now).unwrap();
+    world.core(2).frame(NodeId(1), [&[1, 3][..], &term.0.to_be_bytes()].concat().into(), now).unwrap();
     world.settle();
     assert_eq!(forwards(&world), 1);
     world.muted.clear();

@@ -357,7 +357,7 @@ impl Frontend {
         }
     }
 
-    /// Starts to serve a connection whose session is created or attached.
+    /// Sends the ConnectResponse once the connection's session is created or attached, and starts to serve it.
     #[expect(clippy::too_many_arguments, reason = "one session's facts")]
     pub(in crate::frontend) fn session_ready(
         &mut self,
@@ -374,27 +374,6 @@ impl Frontend {
         if !self.connections.is_open(token) {
             return self.assess_interrupted(token, (session, generation), timeout_ms, now);
         }
-        self.establish(id, (session, generation), zxid, state, now);
-        self.connections.bind_session(id);
-        // Requests that the client pipelined after its ConnectRequest can be served now.
-        let connection = &self.connections[id];
-        if !connection.decoder.buffer().is_empty()
-            || connection.flow.paused().is_some()
-            || connection.transport.is_some()
-        {
-            self.make_runnable(id);
-        }
-    }
-
-    /// Gives a connection its session, and sends the ConnectResponse.
-    fn establish(
-        &mut self,
-        id: ConnId,
-        (session, generation): (SessionId, Generation),
-        zxid: Zxid,
-        state: &State,
-        now: MonoTime,
-    ) {
         let connection = &mut self.connections[id];
         let Phase::Connecting(connecting) = std::mem::replace(&mut connection.phase, Phase::Established)
         else {
@@ -445,6 +424,15 @@ impl Frontend {
         let opened =
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
+        self.connections.bind_session(id);
+        // Requests that the client pipelined after its ConnectRequest can be served now.
+        let connection = &self.connections[id];
+        if !connection.decoder.buffer().is_empty()
+            || connection.flow.paused().is_some()
+            || connection.transport.is_some()
+        {
+            self.make_runnable(id);
+        }
     }
 }
 

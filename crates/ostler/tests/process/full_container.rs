@@ -225,7 +225,7 @@ fn check(seed: u64) {
     ensemble.form(&SERVERS, &format!("{HTTP}\npreAllocSize=65536"));
     let id = SERVERS[choice(3, SERVERS.len())];
     let parent = format!("/all/{}", "p".repeat([1, 30, 300][choice(5, 3)]));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let runtime = crate::server::background_runtime();
     let filler = runtime.block_on(async {
         let client = ensemble.client(id).await;
         for path in ["/all", &parent] {

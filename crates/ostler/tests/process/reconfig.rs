@@ -8,7 +8,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 
 use crate::ensemble::Ensemble;
-use crate::server::{block_on, wait_for};
+use crate::server::{background_runtime, block_on, wait_for};
 
 async fn create(client: &Client, path: &str) {
     client.create(path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -233,7 +233,7 @@ fn a_standalone_server_grows_and_no_session_is_lost() {
     ensemble.configure_standalone(1);
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["standalone"]);
-    block_on(async {
+    background_runtime().block_on(async {
         let client = ensemble.client(1).await;
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         let resume = Some(client.session().clone());

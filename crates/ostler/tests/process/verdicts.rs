@@ -13,7 +13,7 @@ use crate::ensemble::Ensemble;
 use crate::history::{form, wait_for_event};
 use crate::local_socket::succeeded;
 use crate::relay::{Action, Relay};
-use crate::server::{run, text, wait_for};
+use crate::server::{background_runtime, run, text, wait_for};
 use crate::session_proxy::SessionProxy;
 
 const TIMEOUT: Duration = Duration::from_secs(6);
@@ -32,10 +32,6 @@ fn open_for(
     let (client, _) = runtime.block_on(Client::connect(address, &options)).unwrap();
     let session = client.session().id.to_string();
     (client, session)
-}
-
-fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
 }
 
 /// Waits for the expiry of a session, and returns its explanation.
@@ -74,7 +70,7 @@ fn wait_for_saved_quorum(ensemble: &Ensemble) {
 
 #[test]
 fn a_proxy_that_is_killed_or_frozen_is_named() {
-    let ((ensemble, http), runtime) = (form(3, &[1], ""), runtime());
+    let ((ensemble, http), runtime) = (form(3, &[1], ""), background_runtime());
     let servers = [1, 2, 3].map(|id| ensemble.address(id));
     for (signal, what) in [(Signal::KILL, "exited"), (Signal::STOP, "stopped responding")] {
         let links = servers.map(count_polls);
@@ -108,9 +104,9 @@ fn a_proxy_that_is_killed_or_frozen_is_named() {
 
 #[test]
 fn a_client_that_fails_behind_a_healthy_proxy_is_named() {
-    let ((ensemble, _http), runtime) = (form(1, &[], ""), runtime());
+    let ((ensemble, _http), runtime) = (form(1, &[], ""), background_runtime());
     let proxy = SessionProxy::ready(&[ensemble.address(1)], &[]);
-    let [crashing, freezing] = [(); 2].map(|()| self::runtime());
+    let [crashing, freezing] = [(); 2].map(|()| self::background_runtime());
     let ((_crashed, crashed), (_healthy, healthy)) =
         (open(&crashing, proxy.process.address), open(&runtime, proxy.process.address));
     let (_frozen, frozen) = open(&freezing, proxy.process.address);
@@ -130,7 +126,7 @@ fn a_client_that_fails_behind_a_healthy_proxy_is_named() {
 #[test]
 fn an_outage_of_all_servers_is_named() {
     for count in [1, 3] {
-        let ((mut ensemble, http), runtime) = (form(count, &[1], ""), runtime());
+        let ((mut ensemble, http), runtime) = (form(count, &[1], ""), background_runtime());
         let (_client, session) = open(&runtime, ensemble.address(1));
         wait_for_saved_quorum(&ensemble);
         (1..=count).for_each(|id| ensemble.kill(id));
@@ -147,7 +143,7 @@ fn an_outage_of_all_servers_is_named() {
 #[test]
 fn a_freeze_of_all_servers_is_named_before_and_after_the_expiry() {
     for count in [1, 3] {
-        let ((ensemble, _http), runtime) = (form(count, &[1], ""), runtime());
+        let ((ensemble, _http), runtime) = (form(count, &[1], ""), background_runtime());
         let (_client, session) = open(&runtime, ensemble.address(1));
         let (_patient, patient) = open_for(6 * TIMEOUT, &runtime, ensemble.address(1));
         wait_for_saved_quorum(&ensemble);

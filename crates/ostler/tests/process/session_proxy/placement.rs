@@ -8,7 +8,7 @@ use std::time::Duration;
 use ostler_client::connection::Client;
 use ostler_wire::proxy::Status;
 
-use super::{SessionProxy, server_of, three_servers};
+use super::{SessionProxy, server_of};
 use crate::ensemble::Ensemble;
 use crate::relay::{Action, Direction, Relay};
 use crate::server::{block_on, until, wait_for};
@@ -54,7 +54,11 @@ async fn work_until_on(id: u8, clients: &[Client], ensemble: &Ensemble) {
 
 #[test]
 fn sessions_use_the_near_server_whenever_it_serves_and_is_not_degraded() {
-    let (mut ensemble, addresses) = three_servers("");
+    // The proxy polls only two servers, so it would take a long election after the kill for a partition.
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form_with(&[1, 2, 3], |id| if id == 1 { "ostler.leaderPriority=0" } else { "" });
+    ensemble.wait_for_mode(1, &["follower"]);
+    let addresses = [1, 2].map(|id| ensemble.address(id));
     let is_degraded = Arc::new(AtomicBool::new(false));
     let links = [
         link(addresses[0], Duration::ZERO, is_degraded.clone()),

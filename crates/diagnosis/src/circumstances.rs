@@ -84,7 +84,7 @@ impl Circumstances {
         *self == Circumstances::default()
     }
 
-    /// Whether the session's server or a majority was short of CPU time. Other servers cannot have delayed the session.
+    /// Whether the session's server or most of those that respond were short of CPU time. Other servers cannot have delayed the session.
     pub(crate) fn is_starved(&self, life: &Life) -> bool {
         self.starved_servers.contains(&life.owner) || 2 * self.starved_servers.len() > life.witnesses.len()
     }

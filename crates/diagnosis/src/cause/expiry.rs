@@ -25,7 +25,8 @@ pub(super) fn expired(life: &Life, end: &End, circumstances: &Circumstances) -> 
         },
         None => infer(life, end),
     };
-    (verdict.cause, explain(life, end, &verdict, circumstances))
+    let starvation = starvation(life, verdict.cause, circumstances).unwrap_or_default();
+    (verdict.cause, starvation + &explain(life, end, &verdict, circumstances))
 }
 
 /// Infers the cause of an expiry that the log does not explain. Only the records of the session's server count.
@@ -83,9 +84,6 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
     } else {
         format!("The {client} did not reconnect within its timeout of {timeout}.{back} {advice}")
     };
-    if let Some(starvation) = starvation(life, verdict.cause, circumstances) {
-        return format!("{starvation} {too_late}");
-    }
     if let Some(Culprit::Outage { for_ms }) = culprit {
         return format!(
             "The servers were down or had no quorum for {}: `ostler events` shows this outage. The session was kept, and its \
@@ -165,6 +163,11 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
             }
         ),
         Cause::ServerStopped => format!("Server {server} stopped while it owned the session. {too_late}"),
+        Cause::ServerCutOff | Cause::ServerUnreachable if circumstances.starved_servers.contains(&server) => {
+            format!(
+                "Server {server}, which owned the session, lost contact with the other servers. {too_late}"
+            )
+        }
         Cause::ServerCutOff => format!(
             "Server {server} lost contact with the quorum or fell behind, and disconnected its clients. Check the other servers \
              and the network between them. {too_late}"
@@ -212,28 +215,16 @@ fn explain(life: &Life, end: &End, verdict: &Verdict<'_>, circumstances: &Circum
     explanation + &outage
 }
 
-/// Blames the servers' processors, if they were short and that can look like `cause`.
+/// Names the servers that were short of CPU time, if that can look like `cause`.
 fn starvation(life: &Life, cause: Cause, circumstances: &Circumstances) -> Option<String> {
-    let server = life.owner;
-    let effect = match cause {
-        _ if !circumstances.is_starved(life) => return None,
-        Cause::ServerCutOff => {
-            format!("Server {server} lost contact with the quorum, and disconnected its clients.")
-        }
-        Cause::ServerUnreachable => {
-            format!("The leader had no contact with server {server}, which owned the session.")
-        }
-        Cause::SlowHandshake => format!("The client gave up waiting for its handshake with server {server}."),
-        Cause::ClientGone => format!(
-            "The connection to server {server} was closed from the client side, either for lack of replies or because a process exited."
-        ),
-        Cause::Unknown => {
-            format!("No responding server recorded what happened to the connection to server {server}.")
-        }
-        _ => return None,
-    };
-    Some(format!(
-        "CPU time was short on {} before the expiry: check the CPU limit, other load on the machine, and swapping. {effect}",
-        server_list(&Vec::from_iter(circumstances.starved_servers.iter().copied()))
-    ))
+    use Cause::{ClientGone, ServerCutOff, ServerUnreachable, SlowHandshake, Unknown};
+    let may_be_symptom =
+        matches!(cause, ServerCutOff | ServerUnreachable | SlowHandshake | ClientGone | Unknown);
+    (may_be_symptom && circumstances.is_starved(life)).then(|| {
+        format!(
+            "CPU time was short on {} before the expiry, which can cause the following: check the CPU limit, other load on the \
+             machine, and swapping first. ",
+            server_list(&Vec::from_iter(circumstances.starved_servers.iter().copied()))
+        )
+    })
 }

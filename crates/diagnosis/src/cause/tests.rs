@@ -341,7 +341,8 @@ fn starved_servers_are_blamed_instead_of_the_network() {
         let Diagnosis { cause, explanation } = with_evidence(json!({ "finding": finding }), starved, false);
         assert_eq!(cause, Cause::of_finding(finding));
         assert!(explanation.starts_with("CPU time was short on server 1 "), "{explanation}");
-        assert!(!explanation.contains("network"), "{explanation}");
+        assert!(explanation.contains("this outage"), "{explanation}");
+        assert!(!(finding.starts_with("server") && explanation.contains("network")), "{explanation}");
     }
     for finding in ["client_silent", "client_misbehaved", "server_stopped", "rebalanced"] {
         let explain = |circumstances| with_evidence(json!({ "finding": finding }), circumstances, false);

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * The level never decreases, because its features may be in use.
-//! * It is raised here only to one that every connected member and a majority of the voters support.
+//! * It is raised here only to one that every connected member supports, while those include a majority of the voters.
 
 use ostler_tree::{Command, Settings, State};
 use ostler_types::NodeId;
@@ -82,7 +82,7 @@ fn missing(
 fn awaited(level: u32, peers: &Peers) -> impl Iterator<Item = NodeId> {
     let is_ready = move |node| node == peers.own() || peers.supports(node, oldest_version_for(level));
     // Locks depend on this level. An absent server that returns with an earlier release is refused until it is upgraded.
-    let skips_absent =
-        level == Settings::BOUNDED_COUNTERS && Quorum::holds(peers.voters(), |&node| is_ready(node));
+    let has_quorum = || Quorum::holds(peers.voters(), |&node| peers.is_own_or_up(node) && is_ready(node));
+    let skips_absent = level == Settings::BOUNDED_COUNTERS && has_quorum();
     peers.other_nodes().filter(move |&node| !is_ready(node) && (peers.is_up(node) || !skips_absent))
 }

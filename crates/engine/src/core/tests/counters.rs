@@ -158,12 +158,14 @@ fn a_new_leader_fails_the_writes_that_are_sent_again() {
 
 #[test]
 fn old_members_that_the_quorum_needs_are_not_left_behind() {
-    let mut world = with_counter(i32::MAX, |world| (2..=3).for_each(|node| link_as_old(world, node)));
-    let now = world.now;
-    (2..=3).for_each(|node| world.core(1).link_down(NodeId(node), false, now));
-    write(&mut world, 1, 1, &sequential());
-    world.pass(Millis(100));
-    assert_eq!((errors(&mut world, 1), level(&mut world)), (vec![REFUSED], Settings::TENANTS));
+    for old in [2..=3, 3..=3] {
+        let mut world = with_counter(i32::MAX, |world| old.clone().for_each(|node| link_as_old(world, node)));
+        let now = world.now;
+        (2..=3).for_each(|node| world.core(1).link_down(NodeId(node), false, now));
+        write(&mut world, 1, 1, &sequential());
+        world.pass(Millis(100));
+        assert_eq!((errors(&mut world, 1), level(&mut world)), (vec![REFUSED], Settings::TENANTS));
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::server::{block_on, command, run, subcommands, text, wait_for};
 
 /// Each command with its arguments, and a part of its output. They run in this order.
 const COMMANDS: &[(&str, &str, &str)] = &[
-    ("status", "", "0.6."),
+    ("status", "", env!("CARGO_PKG_VERSION")),
     ("members", "--json", r#""id":3,"role":"participant""#),
     ("upgrade-check", "--wait 60", "can be stopped"),
     ("top", "--count 1 --json", r#""load":"#),

@@ -574,11 +574,11 @@ mod tests {
 
     #[test]
     fn the_encoding_stays() {
-        let report = &frames()[2];
+        let report = &frames()[1];
         let bytes = report.encode();
         assert_eq!(bytes[..2], [1, 4]);
         assert_eq!(bytes.len(), 2 + 8 + 4 + 8 + 8 + 8 + 2 * 12);
-        let bytes_with_clock = frames()[3].encode();
+        let bytes_with_clock = frames()[2].encode();
         assert_eq!(bytes_with_clock[..2], [2, 4]);
         assert_eq!(bytes_with_clock[2..10], bytes[2..10]);
         assert_eq!(bytes_with_clock[10..18], (u64::MAX - 1).to_be_bytes());

@@ -23,11 +23,11 @@ pub(crate) struct ElectionBackoff {
     /// The last term with a known leader, and whether that was this node.
     term: u64,
     has_led: bool,
-    /// Whether this node leads, and had missed its quorum at the last tick.
-    lacks_quorum: bool,
     /// The time in contact with the leader of that term, and the one at which the backoff ends.
     contact: u64,
     duration: u64,
+    /// Whether this node leads, and had missed its quorum at the last tick.
+    lacks_quorum: bool,
 }
 
 impl Replicator {

@@ -76,7 +76,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ticks",
         "Sets the longest outage between servers, in units of `tickTime`, during which a server keeps its \
          clients connected. No connection waits for more than two thirds of its session timeout, or the whole timeout \
-         during an election.",
+         during an election. It also limits the election timeout after [repeated pauses](ensemble.md#repeated-pauses).",
     ),
     no_effect(
         "connectToLearnerMasterLimit",

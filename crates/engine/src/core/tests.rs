@@ -65,6 +65,8 @@ struct World {
     dead: BTreeSet<u64>,
     /// Nodes whose disks are stalled.
     stuck: BTreeSet<u64>,
+    /// The rounds that those have received.
+    unwritten: Vec<(u64, crate::Persist)>,
     /// Nodes that apply no entries.
     behind: BTreeSet<u64>,
     /// Number of snapshots started. None is ever completed.
@@ -164,6 +166,7 @@ impl World {
             news: Vec::new(),
             dead: BTreeSet::new(),
             stuck: BTreeSet::new(),
+            unwritten: Vec::new(),
             behind: BTreeSet::new(),
             snapshots: 0,
             discarded: Vec::new(),
@@ -200,20 +203,10 @@ impl World {
                     is_busy = true;
                     match effect {
                         CoreEffect::Send { node: to, frame, .. } => self.deliver(node, to.0, frame),
-                        CoreEffect::Persist(_) if self.stuck.contains(&node) => {}
-                        CoreEffect::Persist(round) => {
-                            let disk = self.disks.entry(node).or_default();
-                            disk.hard_state = round.hard_state.unwrap_or(disk.hard_state);
-                            for entry in round.entries {
-                                disk.entries
-                                    .truncate(disk.entries.partition_point(|old| old.index < entry.index));
-                                disk.entries.push(entry);
-                            }
-                            self.core(node).persisted(round.number);
-                            for (to, frame) in round.then_send {
-                                self.deliver(node, to.0, frame);
-                            }
+                        CoreEffect::Persist(round) if self.stuck.contains(&node) => {
+                            self.unwritten.push((node, round))
                         }
+                        CoreEffect::Persist(round) => self.persist(node, round),
                         CoreEffect::Notice(news) => self.news.push((node, news)),
                         CoreEffect::WriteSnapshot { .. } => self.snapshots += 1,
                         CoreEffect::Discard(state) => self.discarded.push(state.applied_index().0),
@@ -244,6 +237,25 @@ impl World {
             }
             self.settle();
         }
+    }
+
+    fn persist(&mut self, node: u64, round: crate::Persist) {
+        let disk = self.disks.entry(node).or_default();
+        disk.hard_state = round.hard_state.unwrap_or(disk.hard_state);
+        for entry in round.entries {
+            disk.entries.truncate(disk.entries.partition_point(|old| old.index < entry.index));
+            disk.entries.push(entry);
+        }
+        self.core(node).persisted(round.number);
+        for (to, frame) in round.then_send {
+            self.deliver(node, to.0, frame);
+        }
+    }
+
+    /// Lets the stuck disks complete the rounds that they have received.
+    fn recover_disks(&mut self) {
+        self.stuck.clear();
+        std::mem::take(&mut self.unwritten).into_iter().for_each(|(node, round)| self.persist(node, round));
     }
 
     /// Advances time without a Raft tick.

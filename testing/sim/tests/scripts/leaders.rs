@@ -71,10 +71,14 @@ fn an_outage_that_the_leader_survives_during_a_backoff_costs_no_session() {
         run.open(&run.servers(), seconds(30));
         (0..4).for_each(|_| _ = failover(run));
         let sessions: Vec<_> = run.servers().into_iter().map(|server| run.open(&[server], TIMEOUT)).collect();
-        let elected = run.led_since();
+        let before = (run.led_since(), run.marks("stalls credited"));
         run.isolate(run.leader(), 2 * TIMEOUT);
         run.wait(4 * TIMEOUT);
-        assert_eq!((run.led_since(), run.marks("stalls credited")), (elected, 0));
+        assert_eq!(
+            (run.led_since(), run.marks("stalls credited")),
+            before,
+            "an election, or a warning of a stall"
+        );
         assert!(sessions.iter().all(|&session| run.is_connected(session)));
     });
 }
@@ -84,10 +88,11 @@ fn a_follower_that_has_missed_an_election_does_not_delay_the_next() {
     run(5, |run| {
         let (leader, followers) = (run.leader(), run.followers());
         run.open(&[followers[1]], seconds(30));
-        run.isolate(followers[0], seconds(3));
+        // Its links break, so it does not vote late.
+        run.isolate(followers[0], seconds(15));
         run.wait(seconds(1));
         run.kill(leader);
-        run.wait(seconds(10));
+        run.wait(seconds(20));
         assert_eq!(run.marks("election backoffs"), 0);
         run.start(leader);
     });

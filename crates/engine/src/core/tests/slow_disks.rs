@@ -156,7 +156,7 @@ fn a_resume_is_answered_after_its_commit_and_its_session_waits_for_that() {
         resume(&mut world, node, session, 8);
         world.pass(Millis(3_000));
         assert_eq!(answered(&mut world), []);
-        world.stuck.clear();
+        world.recover_disks();
         world.pass(Millis(200));
         assert_eq!(answered(&mut world), [(7, true), (8, false)]);
         assert!(world.core(1).replica.state().read().session(session).is_some());
@@ -176,7 +176,7 @@ fn a_resume_that_will_be_refused_counts_as_activity_until_then() {
     world.stuck.insert(2);
     resume(&mut world, 1, session, 8);
     world.pass(Millis(4_000));
-    world.stuck.clear();
+    world.recover_disks();
     let mut exists_after = |time| {
         world.pass(time);
         world.core(1).replica.state().read().session(session).is_some()

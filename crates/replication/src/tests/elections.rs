@@ -338,3 +338,26 @@ fn a_silence_that_is_shorter_than_an_election_ends_no_term() {
         }
     }
 }
+
+#[test]
+fn a_follower_backs_off_only_after_an_election_in_which_it_has_voted() {
+    for has_voted in [true, false] {
+        let start =
+            |id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2, 3])).unwrap();
+        let mut nodes = [1, 2, 3].map(start);
+        let update =
+            |node: &mut Replicator| node.update_backoff(|| BackoffLimits { wait: 12, duration: 100 });
+        nodes[0].campaign();
+        exchange(&mut nodes);
+        while nodes[2].leader().is_some() {
+            nodes[2].tick();
+            assert_eq!(update(&mut nodes[2]), None);
+        }
+        nodes[0].transfer_leadership(NodeId(2));
+        exchange_through(&mut nodes, None, |message| {
+            has_voted || message.to != 3 || message.get_msg_type() != MessageType::MsgRequestVote
+        });
+        assert_eq!(nodes[2].leader(), Some(NodeId(2)));
+        assert_eq!(update(&mut nodes[2]), has_voted.then_some(2));
+    }
+}

@@ -84,21 +84,6 @@ fn an_outage_that_the_leader_survives_during_a_backoff_costs_no_session() {
 }
 
 #[test]
-fn a_follower_that_has_missed_an_election_does_not_delay_the_next() {
-    run(5, |run| {
-        let (leader, followers) = (run.leader(), run.followers());
-        run.open(&[followers[1]], seconds(30));
-        // Its links break, so it does not vote late.
-        run.isolate(followers[0], seconds(15));
-        run.wait(seconds(1));
-        run.kill(leader);
-        run.wait(seconds(20));
-        assert_eq!(run.marks("election backoffs"), 0);
-        run.start(leader);
-    });
-}
-
-#[test]
 fn an_exit_of_the_leader_neither_starts_a_backoff_nor_waits_for_one() {
     let exit = |run: &mut Script| {
         let (leader, elected) = (run.leader(), run.led_since());

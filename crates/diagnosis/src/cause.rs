@@ -142,7 +142,8 @@ pub fn diagnose(life: &Life) -> Diagnosis {
     diagnose_with(life, &Circumstances::default())
 }
 
-/// Like [`diagnose`], with the same cause. The explanation also names a failed proxy, an outage or a lack of CPU time, and tells a pause from a network fault.
+/// Like [`diagnose`], with the same cause. The explanation also names a failed proxy, an outage or a lack of CPU time, and
+/// tells a pause from a network fault.
 pub fn diagnose_with(life: &Life, circumstances: &Circumstances) -> Diagnosis {
     let (cause, mut explanation) = match (&life.end, life.state) {
         (None, _) | (_, State::Live) => live_session(life, circumstances),

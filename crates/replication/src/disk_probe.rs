@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use ostler_types::NodeId;
 use ostler_types::quorum::Quorum;
 use raft::eraftpb::{Message, MessageType};
 
@@ -33,6 +34,8 @@ enum Write {
 pub(crate) struct DiskProbe {
     /// The last contact with each node.
     heard: BTreeMap<u64, u64>,
+    /// The leader, if at the last tick this voter had missed several of its heartbeats, or it had missed the responses of a quorum.
+    missed: Option<NodeId>,
     write: Write,
     /// The durations of the writes in this silence.
     samples: Vec<u64>,
@@ -78,9 +81,11 @@ impl Replicator {
     /// [backoff](crate::election_backoff). Call before each tick of the library.
     pub(crate) fn postpone_election(&mut self) {
         let timeout = self.settings.election_ticks as u64;
-        let is_missed = self.is_leader_missed();
+        let silence = self.last_contact().map_or(0, |at| self.ticks() - at);
+        let is_missed = silence >= (timeout + self.settings.heartbeat_ticks as u64).div_ceil(2);
+        self.disk_probe.missed = self.leader().filter(|_| is_missed);
         // The timer needs up to one more timeout afterwards.
-        let (earliest, probe) = (self.silence() + timeout * self.election_tick(), &mut self.disk_probe);
+        let (earliest, probe) = (silence + timeout * self.election_tick(), &mut self.disk_probe);
         let mut wait = 0;
         if !is_missed || self.backlog.is_out_of_space {
             probe.write = Write::None;
@@ -102,13 +107,14 @@ impl Replicator {
         }
     }
 
-    /// Whether a voter has missed several heartbeats of its leader, or a leader the responses of a quorum.
-    pub(crate) fn is_leader_missed(&self) -> bool {
-        self.silence() >= (self.settings.election_ticks + self.settings.heartbeat_ticks).div_ceil(2) as u64
+    pub(crate) fn is_missed(&self, leader: NodeId) -> bool {
+        self.disk_probe.missed == Some(leader)
     }
 
-    fn silence(&self) -> u64 {
-        self.last_contact().map_or(0, |at| self.ticks() - at)
+    /// Whether this node leads, but misses the responses of a quorum. During a backoff, that can last for seconds.
+    #[inline]
+    pub fn lacks_quorum(&self) -> bool {
+        self.is_missed(self.settings.node_id)
     }
 
     /// Returns the last contact of a voter with its leader, or of a leader with a quorum.

@@ -26,22 +26,13 @@ pub(crate) struct ElectionBackoff {
     /// The time in contact with the leader of that term, and the one at which the backoff ends.
     contact: u64,
     duration: u64,
-    /// Whether this node leads, and had missed its quorum at the last tick.
-    lacks_quorum: bool,
 }
 
 impl Replicator {
-    /// Whether this node leads, but misses the responses of a quorum. During a backoff, that can last for seconds.
-    #[inline]
-    pub fn lacks_quorum(&self) -> bool {
-        self.backoff.lacks_quorum
-    }
-
-    /// Extends or ends the backoff. Call this on every tick. Returns the new wait, in longest election timeouts, if it was extended.
+    /// Extends or ends the backoff. Call this after every tick. Returns the new wait, in longest election timeouts, if it was extended.
     pub fn update_backoff(&mut self, limits: impl FnOnce() -> BackoffLimits) -> Option<u64> {
-        let (is_leader, is_silent) = (self.is_leader(), self.is_leader_missed());
-        self.backoff.lacks_quorum = is_leader && is_silent;
-        self.leader()?;
+        let is_silent = self.is_missed(self.leader()?);
+        let is_leader = self.is_leader();
         let unit = 2 * self.settings.election_ticks as u64;
         let (term, usual) = (self.node.raft.term, unit * self.election_tick());
         // A paused leader notices no silence, only that it was deposed without having transferred its leadership.

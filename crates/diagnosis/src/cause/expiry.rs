@@ -222,8 +222,8 @@ fn starvation(life: &Life, cause: Cause, circumstances: &Circumstances) -> Optio
         matches!(cause, ServerCutOff | ServerUnreachable | SlowHandshake | ClientGone | Unknown);
     (may_be_symptom && circumstances.is_starved(life)).then(|| {
         format!(
-            "CPU time was short on {} before the expiry, which can cause the following: check the CPU limit, other load on the \
-             machine, and swapping first. ",
+            "CPU time was short on {} before the expiry, so first check the CPU limit, other load on the machine, and \
+             swapping. ",
             server_list(&Vec::from_iter(circumstances.starved_servers.iter().copied()))
         )
     })

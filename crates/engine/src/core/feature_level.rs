@@ -80,9 +80,12 @@ fn missing(
 
 /// Returns the members that keep this level from being set.
 fn awaited(level: u32, peers: &Peers) -> impl Iterator<Item = NodeId> {
-    let is_ready = move |node| node == peers.own() || peers.supports(node, oldest_version_for(level));
+    let version = oldest_version_for(level);
     // Locks depend on this level. An absent server that returns with an earlier release is refused until it is upgraded.
-    let has_quorum = || Quorum::holds(peers.voters(), |&node| peers.is_own_or_up(node) && is_ready(node));
+    let has_quorum =
+        || Quorum::holds(peers.voters(), |&node| node == peers.own() || peers.is_up_with(node, version));
     let skips_absent = level == Settings::BOUNDED_COUNTERS && has_quorum();
-    peers.other_nodes().filter(move |&node| !is_ready(node) && (peers.is_up(node) || !skips_absent))
+    peers
+        .other_nodes()
+        .filter(move |&node| !peers.supports(node, version) && (peers.is_up(node) || !skips_absent))
 }

@@ -179,16 +179,21 @@ pub(crate) struct Expiry {
     stalls: StallDetector,
     /// Total time of the stalls.
     stalled: Millis,
-    /// Whether the newest stall lasts until the next iteration.
-    is_stall_ongoing: bool,
-    /// Whether that stall is the lack of a quorum, which says nothing about this server's machine.
-    lacks_quorum: bool,
+    ongoing_stall: Option<OngoingStall>,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: MonoTime,
     /// Earliest deadline that waits for a later round of confirmation.
     unconfirmed: Option<MonoTime>,
     leases: Leases,
+}
+
+/// The cause of a stall that lasts until the next iteration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OngoingStall {
+    Command,
+    /// It says nothing about this server's machine.
+    NoQuorum,
 }
 
 impl Expiry {
@@ -207,8 +212,7 @@ impl Expiry {
             clocks: BTreeMap::new(),
             stalls: StallDetector::new(now),
             stalled: Millis::ZERO,
-            is_stall_ongoing: false,
-            lacks_quorum: false,
+            ongoing_stall: None,
             long_stall: None,
             confirmed: MonoTime::ZERO,
             unconfirmed: None,
@@ -372,32 +376,32 @@ impl Expiry {
 
     /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: MonoTime) {
-        let length = self.record_stall(now).map(Stall::length).filter(|_| !self.lacks_quorum);
-        (self.is_stall_ongoing, self.lacks_quorum) = (false, false);
-        self.long_stall = length.filter(|&length| length > LONG_STALL_MS).or(self.long_stall);
+        let length = self.record_stall(now).map(Stall::length);
+        if self.ongoing_stall.take() != Some(OngoingStall::NoQuorum) {
+            self.long_stall = length.filter(|&length| length > LONG_STALL_MS).or(self.long_stall);
+        }
     }
 
     /// Records an iteration during a suspended command. No client can reconnect until its end, so all of it is one stall. It
     /// is counted as it proceeds, so that a session that is heard meanwhile gets credit only for the rest.
     pub(crate) fn observe_suspended(&mut self, now: MonoTime) {
-        if self.is_stall_ongoing || self.stalls.pending(self.stall_tolerance(), now).is_some() {
+        if self.ongoing_stall.is_some() || self.stalls.pending(self.stall_tolerance(), now).is_some() {
             self.record_stall(now);
-            self.is_stall_ongoing = true;
+            self.ongoing_stall.get_or_insert(OngoingStall::Command);
         }
     }
 
     /// Records an iteration while the quorum is silent. No client can reconnect then either.
     pub(crate) fn observe_without_quorum(&mut self, now: MonoTime) {
-        if !self.is_stall_ongoing {
+        if self.ongoing_stall.replace(OngoingStall::NoQuorum).is_none() {
             self.stalls.record(Stall { began: self.stalls.due(), ended: now });
         }
-        (self.is_stall_ongoing, self.lacks_quorum) = (true, true);
         self.record_stall(now);
     }
 
     fn record_stall(&mut self, now: MonoTime) -> Option<Stall> {
         let gap = now.since(self.stalls.due());
-        let stall = if self.is_stall_ongoing {
+        let stall = if self.ongoing_stall.is_some() {
             self.stalls.prolong(now)?
         } else {
             self.stalls.observe(self.stall_tolerance(), now)?

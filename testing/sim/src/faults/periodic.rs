@@ -21,7 +21,7 @@ pub(crate) struct Periodic {
     subject: Subject,
 }
 
-/// What pauses.
+/// The servers or links that a periodic fault pauses.
 #[derive(Clone, Copy, Debug)]
 enum Subject {
     Leader,

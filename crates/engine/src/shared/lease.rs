@@ -54,6 +54,8 @@ pub(crate) enum LeaseState {
     Valid,
     /// The lease has expired, and the connection waits for its renewal.
     Suspended,
+    /// The connection waits only because an election has begun. It gets no more events.
+    AwaitingLeader,
     /// The connection must be closed.
     Ended,
 }
@@ -161,11 +163,13 @@ impl Lease {
     pub(crate) fn state(&self, session: SessionId, timeout_ms: u32, now: MonoTime) -> LeaseState {
         let contact = self.extended_contact(Some(session));
         let is_within = |length| !self.is_draining() && is_recent(contact, length, now);
-        let thirds = if MonoTime(self.term_began.load(Ordering::Relaxed)) > contact { 3 } else { 2 };
+        let waits = |thirds: u64| is_within((Millis::from(timeout_ms) * thirds / 3).min(self.longest_wait()));
         if is_within(self.length(timeout_ms)) {
             LeaseState::Valid
-        } else if is_within((Millis::from(timeout_ms) * thirds / 3).min(self.longest_wait())) {
+        } else if waits(2) {
             LeaseState::Suspended
+        } else if MonoTime(self.term_began.load(Ordering::Relaxed)) > contact && waits(3) {
+            LeaseState::AwaitingLeader
         } else {
             LeaseState::Ended
         }

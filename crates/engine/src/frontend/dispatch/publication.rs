@@ -132,6 +132,7 @@ impl Frontend {
         if !notified.is_empty() {
             self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
+            self.close_unless_notifiable(&notified, now);
             let acl = Some(&change.acl).filter(|acl| !acl.allows(Perms::READ, &[]));
             for id in notified.drain(..) {
                 self.send_event(id, (change.zxid, change.event, &change.path), acl, state, now);

@@ -148,6 +148,13 @@ impl Connection {
         }
     }
 
+    /// Call this before a close amid the events of a transaction. A proxy then drops the frames since the last notice, as after a crash.
+    pub(in crate::frontend) fn cancel_progress(&mut self) {
+        if let Some(resumable) = &mut self.resumable {
+            resumable.owes_progress = false;
+        }
+    }
+
     /// Tells a proxy that a watch is set.
     #[inline]
     pub(in crate::frontend) fn report_watched(&mut self, path: &str, modes: Modes) {
@@ -196,7 +203,7 @@ impl Connection {
         if !self.is_proxied() || !matches!(self.phase, Phase::Established) {
             return;
         }
-        // These never interrupt the events of a transaction or a reply.
+        // These never interrupt the events of a transaction or a reply while a notice is owed.
         if matches!(
             end,
             ConnectionEnd::Shutdown | ConnectionEnd::LeaseOver | ConnectionEnd::SnapshotInstalled

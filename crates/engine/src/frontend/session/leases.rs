@@ -79,6 +79,21 @@ impl Frontend {
         has_ended
     }
 
+    /// Closes those of these connections that may get no event. An event restarts a client's read timeout, which this long after the
+    /// contact could outlast its session. The client restores its watches when it reconnects.
+    #[inline]
+    pub(in crate::frontend) fn close_unless_notifiable(&mut self, ids: &[ConnId], now: MonoTime) {
+        if self.settings.lease.holds_for_all(now) {
+            return;
+        }
+        for &id in ids {
+            if self.lease_state(id, now) == LeaseState::AwaitingLeader {
+                self.connections[id].cancel_progress();
+                self.close(id, ConnectionEnd::LeaseOver);
+            }
+        }
+    }
+
     /// Pauses or closes a connection that has input, unless its requests may be taken.
     #[inline(always)]
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
@@ -86,12 +101,12 @@ impl Frontend {
         match self.lease_state(id, now) {
             LeaseState::Valid if self.has_timed_out(id, now) => self.close(id, ConnectionEnd::TimedOut),
             LeaseState::Valid => self.connections[id].activity.renew(),
-            LeaseState::Suspended if self.wants_read(id) => {
+            LeaseState::Suspended | LeaseState::AwaitingLeader if self.wants_read(id) => {
                 self.pause(id, Pause::Lease);
                 self.lease_checks.has_paused = true;
             }
             LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
-            LeaseState::Suspended => {}
+            LeaseState::Suspended | LeaseState::AwaitingLeader => {}
         }
     }
 
@@ -124,7 +139,7 @@ impl Frontend {
             match self.lease_state(id, now) {
                 LeaseState::Valid if is_paused => self.make_runnable(id),
                 LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
-                LeaseState::Valid | LeaseState::Suspended => {}
+                LeaseState::Valid | LeaseState::Suspended | LeaseState::AwaitingLeader => {}
             }
         }
         self.resume_if_ready(now);

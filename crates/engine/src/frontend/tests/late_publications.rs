@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use ostler_tree::{Change, EndCause};
+use ostler_types::time::Millis;
 use ostler_types::{EventType, Generation, Sequence, WriteId, Zxid, open_acl};
 use ostler_wire::Request;
 
 use super::ordering::{applied, barrier, pile_up, read, unanswered, write};
 use super::{
-    LEASE_END_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
-    with_session,
+    LEASE_END_MS, LEASE_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync,
+    take_output, with_session, with_sessions,
 };
 use crate::frontend::limits::flow_control::{MAX_EVENT_BYTES, OUTPUT_HIGH_WATER};
 use crate::frontend::{ConnectionEnd, Effect, Frontend};
@@ -17,6 +18,24 @@ use crate::shared::inbox::{Publication, Published};
 
 fn reply(generation: u64, sequence: u64) -> Published {
     applied(WriteId { session: S, generation: Generation(generation), sequence: Sequence(sequence) })
+}
+
+#[test]
+fn a_connection_that_waits_only_for_an_election_is_closed_instead_of_notified() {
+    for (after, expected) in
+        [(LEASE_END_MS - Millis(30), (true, None)), (LEASE_END_MS, (false, Some(ConnectionEnd::LeaseOver)))]
+    {
+        let (mut frontend, inbox, [watcher, other]) = with_sessions();
+        send(&mut frontend, watcher, &Request::Exists { path: "/a".into(), watch: true }, START);
+        answers(&mut frontend, watcher);
+        frontend.settings.lease.begin_term(START + LEASE_MS);
+        let acl = open_acl().into();
+        let change = Change { event: EventType::NodeCreated, path: "/a".into(), zxid: Zxid(6), acl };
+        publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START + after);
+        frontend.tick(START + after);
+        assert_eq!((take_output(&mut frontend, watcher) > 0, frontend.end_of(watcher)), expected);
+        assert_eq!(frontend.end_of(other), None);
+    }
 }
 
 #[test]

@@ -159,7 +159,7 @@ impl Lease {
 
     /// Returns the state of an established connection. It is suspended for another third of its timeout, which clients
     /// wait for the response to a ping. That leaves them two thirds to reach another server. Once an election has begun, it waits
-    /// for the last third too: no server can serve it sooner, and the new leader restarts its timeout.
+    /// for the last third too, unless a watch fires: no server can serve it sooner, and the new leader restarts its timeout.
     pub(crate) fn state(&self, session: SessionId, timeout_ms: u32, now: MonoTime) -> LeaseState {
         let contact = self.extended_contact(Some(session));
         let is_within = |length| !self.is_draining() && is_recent(contact, length, now);

@@ -87,7 +87,7 @@ impl Frontend {
             return;
         }
         for &id in ids {
-            if self.lease_state(id, now) == LeaseState::AwaitingLeader {
+            if matches!(self.lease_state(id, now), LeaseState::AwaitingLeader | LeaseState::Ended) {
                 self.connections[id].cancel_progress();
                 self.close(id, ConnectionEnd::LeaseOver);
             }

@@ -22,8 +22,9 @@ fn reply(generation: u64, sequence: u64) -> Published {
 
 #[test]
 fn a_connection_that_waits_only_for_an_election_is_closed_instead_of_notified() {
+    let closed = (false, Some(ConnectionEnd::LeaseOver));
     for (after, expected) in
-        [(LEASE_END_MS - Millis(30), (true, None)), (LEASE_END_MS, (false, Some(ConnectionEnd::LeaseOver)))]
+        [(LEASE_END_MS - Millis(30), (true, None)), (LEASE_END_MS, closed), (LEASE_END_MS * 3, closed)]
     {
         let (mut frontend, inbox, [watcher, other]) = with_sessions();
         send(&mut frontend, watcher, &Request::Exists { path: "/a".into(), watch: true }, START);
@@ -34,7 +35,7 @@ fn a_connection_that_waits_only_for_an_election_is_closed_instead_of_notified() 
         publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START + after);
         frontend.tick(START + after);
         assert_eq!((take_output(&mut frontend, watcher) > 0, frontend.end_of(watcher)), expected);
-        assert_eq!(frontend.end_of(other), None);
+        assert_eq!(frontend.end_of(other).is_none(), after <= LEASE_END_MS);
     }
 }
 

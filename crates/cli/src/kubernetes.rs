@@ -112,7 +112,7 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
             Err(error) => error.to_string(),
         };
         let kept = keep.as_deref().and_then(|file| ostler_values::file::read_to_string(file).ok());
-        if let Some(kept) = kept.filter(|lines| !lines.is_empty()) {
+        if let Some(kept) = kept.filter(|lines| lists(lines, &args.pod, &args.service)) {
             log(&format!("{error}. Using the server list of the last start"));
             return kept;
         }
@@ -121,6 +121,12 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Whether the lines have this pod. A volume that was copied from another release has the lines of that one.
+fn lists(lines: &str, pod: &Pod, service: &str) -> bool {
+    let start = format!("server.{}={pod}.{service}:", pod.server());
+    lines.lines().any(|line| line.starts_with(&start))
 }
 
 /// Replaces a file atomically.
@@ -205,5 +211,18 @@ async fn pods_without(args: &PodArgs) -> Option<std::ops::Range<i64>> {
             }
             Err(_) => sleep(RETRY_INTERVAL).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_another_release_is_not_used() {
+        let lines = "server.1=prod-0.prod.ns.svc:2888:3888\nserver.2=prod-1.prod.ns.svc:2888:3888\n";
+        let is_used = |(pod, service): (&str, _)| lists(lines, &pod.parse().unwrap(), service);
+        let pods = [("prod-1", "prod.ns.svc"), ("prod-1", "prod.lab.svc"), ("lab-1", "lab.ns.svc")];
+        assert_eq!(pods.map(is_used), [true, false, false]);
     }
 }

@@ -185,6 +185,7 @@ impl Server {
         let replicator = Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone)
             .expect("a new log is a valid starting point");
         let settings = CoreSettings {
+            address_book: None,
             placement: Default::default(),
             replicated: Settings::default(),
             cleaner: CleanerSettings::default(),

@@ -10,7 +10,7 @@
 //! | elections | `role`, `failover`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `findings` |
-//! | members | `reconfiguration`, `edited_lines`, `expansion`, `feature_level` |
+//! | members | `reconfiguration`, `edited_lines`, `expansion`, `relocation`, `feature_level` |
 //! | monitoring, and the input of `placement` | `service`, `disk_lags`, `log_syncs` |
 
 mod agreement;
@@ -34,6 +34,7 @@ mod peers;
 mod placement;
 mod proposer;
 mod reconfiguration;
+mod relocation;
 mod role;
 mod service;
 mod session_reports;
@@ -80,6 +81,7 @@ use peers::Peers;
 use placement::Placement;
 use proposer::Proposer;
 use reconfiguration::Action;
+use relocation::Relocation;
 use role::{Leadership, Role};
 use service::Measurements;
 use session_reports::SessionReports;
@@ -143,6 +145,7 @@ pub struct Core {
 
     edited_lines: EditedLines,
     expansion: ExpansionProgress,
+    relocation: Relocation,
     /// A removed server serves no clients, and can be added again with its disk.
     is_removed: bool,
 
@@ -188,6 +191,7 @@ impl Core {
             findings: SharedFindings::default(),
             edited_lines: EditedLines::default(),
             expansion: ExpansionProgress::new(now),
+            relocation: Relocation::default(),
             is_removed: false,
             service: Measurements::default(),
             log_syncs: LogSyncs::default(),
@@ -235,6 +239,10 @@ impl Core {
         self.share_load(now);
         self.peers.forget_added(self.replica.state().read().membership());
         self.observe_expansion(now);
+        let term = self.replicator.term();
+        if self.relocation.is_waiting_in(term) && self.role.has_won(term) && self.replicator.is_leader() {
+            self.begin_leading(now);
+        }
         self.measure_service(now);
     }
 
@@ -606,19 +614,22 @@ impl Core {
         }
     }
 
-    /// Called when the first entry of this leader's term is applied.
+    /// Called when the first entry of this leader's term is applied, and again until the membership has the addresses in use.
+    #[cold]
     fn begin_leading(&mut self, now: MonoTime) {
+        let (term, nonce) = (self.replicator.term(), self.replica.nonce());
+        let checked = self.relocation.check(term, (&self.replica.state().read(), &self.settings), nonce, now);
+        if let Err(commands) = checked {
+            commands.iter().rev().for_each(|command| self.proposer.prepend(command));
+            return;
+        }
         self.role.begin_leading(self.new_leader_tasks(now), now);
         // The new tracker of expiries does not know that these clients are back.
         self.proposer.release_resumes(now);
-        let is_starting = !self.expansion.is_complete();
         let may_serve = self.complete_expansion(now);
         if self.replicator.is_alone() {
-            let commands = expansion::adopt_own_lines(
-                self.replica.state().read().membership(),
-                &self.settings,
-                is_starting,
-            );
+            let commands =
+                expansion::adopt_own_lines(self.replica.state().read().membership(), &self.settings);
             commands.iter().for_each(|command| self.own_command(command));
             if may_serve {
                 self.replica.register();
@@ -1213,6 +1224,7 @@ impl Core {
             expansion: &self.expansion,
             last: self.replicator.last().0,
             matched: self.replicator.progress().iter().map(|peer| (peer.node, peer.matched)).collect(),
+            nonce: self.replica.nonce(),
             now,
         };
         let actions = reconfiguration.check(&inputs, &mut self.edited_lines);
@@ -1256,9 +1268,12 @@ impl Core {
         self.publish_own_membership();
     }
 
-    /// During an expansion the data may not be the ensemble's, so it is not served read-only either.
+    /// During an expansion the data may not be the ensemble's, and a copy would lead clients to its original. So neither is served
+    /// read-only.
     fn publish_own_membership(&self) {
-        self.lease.set_node(self.peers.has_own_node() && self.expansion.obstacle().is_none());
+        let is_trusted = self.expansion.is_complete()
+            || self.settings.address_book.as_ref().is_none_or(|book| book.lock().is_trusted());
+        self.lease.set_node(self.peers.has_own_node() && self.expansion.obstacle().is_none() && is_trusted);
     }
 
     /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
@@ -1322,8 +1337,12 @@ impl Core {
 
     /// Returns whether this server may serve. The state must have everything that was committed before the server started.
     fn complete_expansion(&mut self, now: MonoTime) -> bool {
-        self.observe_expansion(now);
-        self.expansion.try_complete()
+        if !self.expansion.is_complete() {
+            self.observe_expansion(now);
+            self.expansion.try_complete();
+            self.publish_own_membership();
+        }
+        self.expansion.is_complete()
     }
 
     fn observe_expansion(&mut self, now: MonoTime) {

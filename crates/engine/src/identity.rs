@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ostler_tree::{Membership, ServerLines, State};
+use ostler_tree::{Membership, ServerLines, State, has_address};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{NodeId, ServerId, Zxid};
 
@@ -50,30 +50,12 @@ pub fn share_address(a: &ServerSpec, b: &ServerSpec) -> bool {
     a.addresses.iter().any(|a| b.addresses.iter().any(|b| is_same(a, b)))
 }
 
-/// Row 1: whether the file of the server `own` leads to the stored members. Otherwise their addresses may be those of the original
-/// of a copy.
-pub fn leads_to(own: ServerId, file: &ServerLines, members: &ServerLines) -> bool {
-    let (same, moved) = compare(file, members);
-    same.iter().any(|&server| server != own) && moved.len() <= same.len()
-}
-
 /// Row 2: whether a peer with the lines `theirs` belongs to an ensemble that shares only the address of `dialed` with this one.
 pub fn is_stranger(dialed: ServerId, mut theirs: ServerLines, ours: &ServerLines) -> bool {
-    theirs.retain(|&server, line| server != dialed && !line.has_wildcard());
+    theirs.retain(|&server, line| server != dialed && has_address(line));
     let (same, moved) = compare(&theirs, ours);
     // A new server may list only itself and one member.
     same.is_empty() && (!moved.is_empty() || theirs.len() > 1)
-}
-
-/// Row 3: whether to dial the address that a peer announces for itself. Releases before 0.6.0 make no claim.
-pub fn follows_announcement(
-    version: Zxid,
-    claim: Option<MembershipClaim>,
-    is_member: bool,
-    is_stranger: bool,
-) -> bool {
-    let is_later = claim.is_none_or(|claim| claim.version > version);
-    if is_member { is_later && !is_stranger } else { is_later || !is_stranger }
 }
 
 /// Row 4: whether to read the messages of a process as those of the server that it claims to be.
@@ -133,8 +115,7 @@ pub fn yields_to(conflict: Conflict, members: &Membership, is_listed_voter: bool
 
 /// Returns the servers that both lists have at the same address, and those that they have at different ones.
 fn compare(a: &ServerLines, b: &ServerLines) -> (Vec<ServerId>, Vec<ServerId>) {
-    let is_comparable =
-        |server: &ServerId| [a, b].iter().all(|it| it.get(server).is_some_and(|line| !line.has_wildcard()));
+    let is_comparable = |server: &ServerId| [a, b].iter().all(|it| it.get(server).is_some_and(has_address));
     a.keys().copied().filter(is_comparable).partition(|server| share_address(&a[server], &b[server]))
 }
 
@@ -148,16 +129,6 @@ mod tests {
     fn lines(hosts: &str) -> ServerLines {
         let listed = (1..=u8::MAX).zip(hosts.split(' ')).filter(|&(_, host)| host != "-");
         listed.map(|(id, host)| (id.into(), ServerSpec::parse(&format!("{host}:1:2")).unwrap())).collect()
-    }
-
-    #[test]
-    fn a_file_leads_to_the_members_if_it_names_another_and_most_lines_agree() {
-        for file in ["a b c", "A B C", "0.0.0.0 b c", "x b c", "a b z", "a b", "x b", "a b c d e"] {
-            assert!(leads_to(1.into(), &lines(file), &lines("a b c")), "{file}");
-        }
-        for file in ["a", "x", "0.0.0.0", "x y z", "a y z", "x y c", "a - - d e", "b c a"] {
-            assert!(!leads_to(1.into(), &lines(file), &lines("a b c")), "{file}");
-        }
     }
 
     #[test]

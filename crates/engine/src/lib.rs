@@ -13,6 +13,7 @@
 //!
 //! `now` is always a monotonic time in milliseconds, from a clock that keeps running during a suspend.
 
+pub mod address_book;
 mod audit;
 mod auth;
 mod codec;
@@ -34,6 +35,8 @@ pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
 pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, hash_secret, peer_id};
 pub use codec::batch::{ProposalSizes, Proposals};
 pub use codec::command::{CommandError, membership_context, parse_membership_context};
+#[cfg(feature = "simulation")]
+pub use codec::command::{EncodedAuth, NumberedWrite};
 pub use core::{
     Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Expansion, Persist, SpaceElsewhere,
 };
@@ -55,7 +58,8 @@ pub use ostler_recorder::{
 pub use ostler_watches::{ConnId, Modes, WatchCursor, WatchTable};
 pub use peer::{
     EVIDENCE_VERSION, FAIRNESS_VERSION, FRAGMENTS_VERSION, FrameError, LARGE_REMOVALS_VERSION, LINES_VERSION,
-    PeerFrame, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk, oldest_version_for,
+    PeerFrame, RELOCATIONS_VERSION, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk,
+    oldest_version_for,
 };
 pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
 pub use replay::{

@@ -12,7 +12,9 @@ use crate::evidence::SessionEvidence;
 use crate::service::{ServiceFrame, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 10;
+pub const VERSION: u16 = 11;
+/// First version that supports the feature level [`Settings::RELOCATIONS`], and whose Hello states where its addresses come from.
+pub const RELOCATIONS_VERSION: u16 = 11;
 /// First version that supports the feature level [`Settings::BOUNDED_COUNTERS`].
 pub(crate) const BOUNDED_COUNTERS_VERSION: u16 = 10;
 /// First version in which a new leader grants every session more than its timeout.
@@ -63,6 +65,7 @@ pub const LARGE_REMOVALS_VERSION: u16 = 5;
 
 /// Each feature level above 1 with the first version that can apply its entries, newest first.
 const FEATURE_LEVELS: [(u32, u16); Settings::NEWEST_LEVEL as usize - 1] = [
+    (Settings::RELOCATIONS, RELOCATIONS_VERSION),
     (Settings::BOUNDED_COUNTERS, BOUNDED_COUNTERS_VERSION),
     (Settings::PRECISE_AGES, PRECISE_AGES_VERSION),
     (Settings::EDITED_LINES, LINES_VERSION),

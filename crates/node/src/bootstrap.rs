@@ -25,12 +25,14 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::server_lines::parse_line;
+use ostler_engine::RELOCATIONS_VERSION;
+use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress};
 use ostler_engine::identity::MembershipClaim;
 use ostler_storage::Identity;
-use ostler_tree::{Member, Membership, ServerLines, State};
+use ostler_tree::{Deployment, Member, ServerLines, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
-use ostler_types::{NodeId, ServerId, Zxid};
+use ostler_types::{LogIndex, NodeId, ServerId, Zxid};
 
 pub use self::discovery::Discovery;
 pub use self::prior_data::{PriorData, ZooKeeperPosition};
@@ -46,6 +48,14 @@ const OWN_LINE_PREFIX: &str = "self=";
 const VERSION_PREFIX: &str = "version=";
 /// Item of a server that has a vote in that membership.
 const VOTES_ITEM: &str = "votes";
+/// Prefix of the item with the id and the log index of the last relocation, if there was one.
+const DEPLOYMENT_PREFIX: &str = "deployment=";
+/// Item of a server that trusts its stored addresses.
+const TRUSTED_ITEM: &str = "trusted";
+/// Prefix of the item with the address that the sender has dialed.
+const DIALED_PREFIX: &str = "dialed=";
+/// Item of a server that has that address in its trusted membership.
+const LISTED_ITEM: &str = "listed";
 /// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
 pub const NEW_ENSEMBLE_FILE: &str = "new-ensemble";
 /// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
@@ -190,20 +200,54 @@ pub fn own_line(text: &str) -> Option<ServerSpec> {
     ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE_PREFIX))?)
 }
 
-/// Formats the items that the initialized `node` appends to its [lines](members_text).
-pub fn claim_text(membership: &Membership, node: Option<NodeId>) -> String {
-    let text = format!(",{VERSION_PREFIX}{:x}", membership.version.0);
-    if node.is_some_and(|node| membership.voters.contains(&node)) {
-        format!("{text},{VOTES_ITEM}")
-    } else {
-        text
-    }
+/// Returns the announcement of the initialized server `own`.
+pub fn introduction_text(book: &AddressBook, own: ServerId) -> String {
+    let members = book.membership();
+    let node = members.slot_of(own).and_then(|slot| members.members.get(&slot)?.node);
+    let Deployment { id, since } = members.deployment;
+    let items = [
+        Some(members_text(book.file(), &book.announced_line())),
+        Some(format!("{VERSION_PREFIX}{:x}", members.version.0)),
+        node.is_some_and(|node| members.voters.contains(&node)).then(|| VOTES_ITEM.to_owned()),
+        (id != 0).then(|| format!("{DEPLOYMENT_PREFIX}{id:x}:{:x}", since.0)),
+        book.is_trusted().then(|| TRUSTED_ITEM.to_owned()),
+    ];
+    Vec::from_iter(items.into_iter().flatten()).join(",")
 }
 
-/// Parses the items of [`claim_text`].
-pub fn membership_claim(text: &str) -> Option<MembershipClaim> {
-    let is_voter = text.split(',').any(|item| item == VOTES_ITEM);
-    Some(MembershipClaim { version: zxid_item(text, VERSION_PREFIX)?, is_voter })
+/// Returns the items that an initialized server puts first when it dials `address`.
+pub fn dial_text(address: &QuorumAddress, is_listed: bool) -> String {
+    let text = format!("{DIALED_PREFIX}{address},");
+    if is_listed { format!("{text}{LISTED_ITEM},") } else { text }
+}
+
+/// Parses the announcement of a server with this newest protocol version.
+pub fn introduction(
+    (server, node): (ServerId, NodeId),
+    incarnation: u64,
+    version: u16,
+    text: &str,
+) -> Introduction {
+    let has = |item| text.split(',').any(|it| it == item);
+    let value = |prefix| text.split(',').find_map(|item| item.strip_prefix(prefix));
+    let deployment = value(DEPLOYMENT_PREFIX).and_then(|value| {
+        let (id, since) = value.split_once(':')?;
+        let [id, since] = [id, since].map(|number| u64::from_str_radix(number, 16).ok());
+        Some(Deployment { id: id?, since: LogIndex(since?) })
+    });
+    Introduction {
+        server,
+        node,
+        incarnation,
+        lines: announced_lines(server, text),
+        claim: zxid_item(text, VERSION_PREFIX)
+            .map(|version| MembershipClaim { version, is_voter: has(VOTES_ITEM) }),
+        supports_relocation: version >= RELOCATIONS_VERSION,
+        deployment: deployment.unwrap_or_default(),
+        is_trusted: has(TRUSTED_ITEM),
+        dialed: value(DIALED_PREFIX).and_then(QuorumAddress::parse),
+        is_listed: has(LISTED_ITEM),
+    }
 }
 
 fn zxid_item(text: &str, prefix: &str) -> Option<Zxid> {
@@ -211,7 +255,7 @@ fn zxid_item(text: &str, prefix: &str) -> Option<Zxid> {
 }
 
 /// Parses the voters of an announcement, and the line of its sender.
-pub fn announced_lines(sender: ServerId, text: &str) -> ServerLines {
+fn announced_lines(sender: ServerId, text: &str) -> ServerLines {
     parse_voters(text).into_iter().chain(own_line(text).map(|line| (sender, line))).collect()
 }
 

@@ -139,6 +139,7 @@ mod tests {
         };
         let replica = Replica::new(settings, Arc::new(State::new().into()), vec![Arc::default()]);
         let settings = CoreSettings {
+            address_book: None,
             placement: Default::default(),
             replicated: Default::default(),
             cleaner: Default::default(),

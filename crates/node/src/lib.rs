@@ -15,6 +15,7 @@
 //! * [`ArchiveCursor`] reads the log for backups.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
+mod accepted_lines;
 mod append_queue;
 mod archive_cursor;
 mod bootstrap;
@@ -38,8 +39,8 @@ pub use append_queue::{AppendQueue, DurableRounds};
 pub use archive_cursor::ArchiveCursor;
 pub use bootstrap::{
     BootstrapOutcome, Discovery, EXPECTS_DATA_ITEM, INITIALIZE_FILE, NEW_ENSEMBLE_FILE, PeerAnnouncement,
-    PeerStatus, PriorData, ZooKeeperPosition, announced_lines, announcement, claim_text, may_be_prospective,
-    may_join, members_text, membership_claim, own_line,
+    PeerStatus, PriorData, ZooKeeperPosition, announcement, dial_text, introduction, introduction_text,
+    may_be_prospective, may_join, members_text, own_line,
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};

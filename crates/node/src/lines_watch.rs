@@ -1,6 +1,7 @@
 //! Compares this server's `server.N` lines with the membership, announces them if they were edited, and tells the operator while
 //! they differ (decision 23). Also keeps the core's conflicts with the listed servers on disk (decision 28).
 
+use ostler_engine::address_book::AcceptedLines;
 use ostler_engine::identity::Conflicts;
 use ostler_engine::{Core, SharedState};
 use ostler_tree::{LinesDifference, Membership, ServerLines};
@@ -53,6 +54,7 @@ pub enum LinesRecord {
     /// This server serves as the only member, although its lines list others.
     OnlyMember,
     Conflicts(Conflicts),
+    Accepted(AcceptedLines),
 }
 
 /// Everything on which the result of a comparison depends.
@@ -216,6 +218,7 @@ impl LinesRecord {
             LinesRecord::Member => paths.set_prospective(false),
             LinesRecord::OnlyMember => paths.mark_only_member(),
             LinesRecord::Conflicts(conflicts) => paths.store_conflicts(conflicts),
+            LinesRecord::Accepted(accepted) => paths.store_accepted_lines(accepted),
         }
     }
 }

@@ -67,8 +67,7 @@ impl DataPaths {
     }
 
     fn write_record(&self, lines: &ServerLines, end: &str) -> Result<(), DataError> {
-        let text: String = lines.iter().map(|(server, spec)| format!("server.{server}={spec}\n")).collect();
-        Ok(files::write(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE), &(text + end))?)
+        Ok(files::write(&*self.disk, &self.data_dir.join(SERVER_LINES_FILE), &(format_lines(lines) + end))?)
     }
 
     /// # Errors
@@ -82,6 +81,10 @@ impl DataPaths {
     pub fn set_prospective(&self, is_prospective: bool) -> Result<(), DataError> {
         self.set_marker(PROSPECTIVE_FILE, is_prospective)
     }
+}
+
+pub(crate) fn format_lines(lines: &ServerLines) -> String {
+    lines.iter().map(|(server, spec)| format!("server.{server}={spec}\n")).collect()
 }
 
 /// Parses `prefix`, an id, `=` and a server's addresses.

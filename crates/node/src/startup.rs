@@ -15,6 +15,7 @@ use ostler_storage::{
 use ostler_tree::State;
 use ostler_types::NodeId;
 
+use crate::accepted_lines::ACCEPTED_LINES_FILE;
 use crate::conflicts::CONFLICTS_FILE;
 use crate::files;
 use crate::former_standalone::{ONLY_MEMBER_FILE, RESTORED_FILE};
@@ -273,8 +274,15 @@ impl DataPaths {
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_leftover = |name: &String| {
-                [IDENTITY_FILE, SECRET_FILE, ONLY_MEMBER_FILE, RESTORED_FILE, CONFLICTS_FILE]
-                    .contains(&name.as_str())
+                [
+                    IDENTITY_FILE,
+                    SECRET_FILE,
+                    ONLY_MEMBER_FILE,
+                    RESTORED_FILE,
+                    CONFLICTS_FILE,
+                    ACCEPTED_LINES_FILE,
+                ]
+                .contains(&name.as_str())
                     || [HISTORY_FILE, RECENT_HISTORY_FILE, SESSIONS_FILE].contains(&name.as_str())
                     || [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };

@@ -21,7 +21,7 @@ use crate::offers::{OFFER_VERSION, Offer, Origin, REDIAL_INTERVAL, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerStatus, PeerTarget, certificate, loopback, tls};
+use crate::{PeerAddress, PeerEvent, PeerStatus, PeerTarget, certificate, loopback, tls};
 
 /// The backoff starts at zero, continues with this value, and doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -39,8 +39,8 @@ pub(crate) struct Dialer {
     target: Rc<RefCell<PeerTarget>>,
     wake_dialer: Rc<Notify>,
     pause: Backoff,
-    /// The address of the last link.
-    known_good: Option<SocketAddr>,
+    /// The address of the last link, and the one in the configuration from which it was resolved.
+    known_good: Option<(SocketAddr, Option<PeerAddress>)>,
     /// The node whose link was lost, until it is known whether its process has exited.
     missed: Option<u64>,
     contact: Rc<Cell<Contact>>,
@@ -88,6 +88,8 @@ enum Attempt {
 pub(crate) struct OutboundConnection {
     pub stream: Stream,
     pub address: SocketAddr,
+    /// The configured address that was dialed, if it is known.
+    name: Option<PeerAddress>,
     route: Route,
     pub frames: FrameReader,
     pub hello: Hello,
@@ -213,14 +215,17 @@ impl Dialer {
 
     /// Sends until the link is lost.
     async fn link(&mut self, connection: OutboundConnection, macs: [Option<Mac>; 2]) -> Attempt {
-        let OutboundConnection { stream, address, route, hello, version, standing, wants_secret, .. } =
-            connection;
+        let OutboundConnection {
+            stream, address, name, route, hello, version, standing, wants_secret, ..
+        } = connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
         if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
             self.log_failure(&DialError::RefusedByUs { address, refusal });
             return Attempt::Failed;
         }
         self.shared.membership.met(&hello);
+        self.shared.membership.reached(&hello, name.as_ref());
+        let name = RefCell::new(name);
         self.missed = None;
         let began = Instant::now();
         self.log_success(route);
@@ -236,9 +241,10 @@ impl Dialer {
         self.shared.emit(PeerEvent::Up { hello, version, standing: standing.clone(), link: number });
         let mut found_at = self.target.borrow().clone();
         let end = tokio::select! {
-            end = self.send(&link.queue, stream, macs, &mut linked, &standing) => Some(end),
+            end = self.send(&link.queue, stream, macs, (&mut linked, &name), &standing) => Some(end),
             () = self.wait_for_shared_secret(), if !is_proven => None,
             () = self.wait_until_moved(&mut found_at) => Some(LinkEnd::Moved),
+            () = self.wait_for_listed_process(&name) => Some(LinkEnd::Moved),
         };
         drop(link);
         let has_moved = matches!(end, Some(LinkEnd::Moved)) || self.target.borrow().lacks_host_of(&found_at);
@@ -247,7 +253,7 @@ impl Dialer {
         }
         // A server that has offered the connection refuses dials while it runs, too.
         let was_dialed = linked.route == Route::Dialed && !has_moved;
-        self.known_good = was_dialed.then_some(linked.address);
+        self.known_good = was_dialed.then_some((linked.address, name.into_inner()));
         if let Some(LinkEnd::Stopped) = end {
             return Attempt::Stopped;
         }
@@ -268,7 +274,7 @@ impl Dialer {
         queue: &LinkQueue,
         mut stream: Stream,
         mut macs: [Option<Mac>; 2],
-        peer: &mut LinkedPeer,
+        (peer, name): (&mut LinkedPeer, &RefCell<Option<PeerAddress>>),
         standing: &PeerStatus,
     ) -> LinkEnd {
         let expected = (peer.node_id, peer.incarnation, standing, macs[0].is_some());
@@ -276,10 +282,11 @@ impl Dialer {
             if peer.version >= FRAGMENTS_VERSION {
                 socket::tune_resumable(&stream);
             }
+            let dialed = name.borrow().clone();
             let next = tokio::select! {
                 biased;
                 end = queue.run(stream.split(), macs) => return end,
-                next = queue.while_stalled(async || self.reconnect(peer).await) => next,
+                next = queue.while_stalled(async || self.reconnect(peer, dialed.as_ref()).await) => next,
                 next = self.redial(), if peer.route == Route::Offered => Some(next),
             };
             let Some(mut next) = next else { return LinkEnd::NotResumed };
@@ -291,6 +298,8 @@ impl Dialer {
             if next.route != peer.route {
                 self.log_success(next.route);
             }
+            self.shared.membership.reached(&next.hello, next.name.as_ref());
+            name.replace(next.name);
             (stream, macs, peer.address, peer.route) = (next.stream, confirmed, next.address, next.route);
             self.shared.links.linked.lock().insert(self.server_id, *peer);
             tracing::debug!(server = self.server_id.get(), address = %peer.address, "replaced a peer connection");
@@ -299,18 +308,23 @@ impl Dialer {
 
     /// Connects until the server answers, at the link's address or another. The peer keeps the current connection until
     /// the new one is confirmed, so this can be cancelled. Returns `None` if the port that the link has dialed is closed.
-    async fn reconnect(&self, peer: &LinkedPeer) -> Option<OutboundConnection> {
+    async fn reconnect(&self, peer: &LinkedPeer, name: Option<&PeerAddress>) -> Option<OutboundConnection> {
         let (shared, address, purpose) = (&self.shared, peer.address, Purpose::Link);
         if peer.route == Route::Offered {
             return Some(retry(async || use_next_offer(shared, self.server_id, purpose).await).await);
         }
-        let same =
-            async || match connect_to(shared, self.server_id, address, AddressSource::Unverified, purpose)
-                .await
-            {
-                Err(error) if error.is_refused_connection() => Ok(None),
-                other => other.map(Some),
-            };
+        let same = async || match connect_to(
+            shared,
+            self.server_id,
+            (address, name),
+            AddressSource::Unverified,
+            purpose,
+        )
+        .await
+        {
+            Err(error) if error.is_refused_connection() => Ok(None),
+            other => other.map(Some),
+        };
         let others = async || {
             tokio::time::sleep(MAX_BACKOFF).await;
             let target = self.target.borrow().clone();
@@ -343,6 +357,31 @@ impl Dialer {
                 }
             }
             *found_at = target;
+        }
+    }
+
+    /// Waits until another process answers at the server's listed address, while the link has dialed one that is not listed.
+    async fn wait_for_listed_process(&self, name: &RefCell<Option<PeerAddress>>) {
+        let (membership, server_id) = (&self.shared.membership, self.server_id);
+        // A listed address that leads to the linked process too.
+        let mut alias = None;
+        loop {
+            tokio::time::sleep(MAX_BACKOFF).await;
+            let is_listed = |address: &PeerAddress| membership.is_listed(server_id, address);
+            if name.borrow().as_ref().is_none_or(is_listed) || alias.as_ref().is_some_and(is_listed) {
+                continue;
+            }
+            let mut target = self.target.borrow().clone();
+            target.addresses.retain(is_listed);
+            let Ok(found) = connect_to_any(&self.shared, &target, None, Purpose::Link).await else {
+                continue;
+            };
+            let linked = self.shared.links.linked.lock().get(&server_id).map(|linked| linked.incarnation);
+            if linked != Some(found.hello.from.incarnation) {
+                return;
+            }
+            membership.reached(&found.hello, found.name.as_ref());
+            alias = found.name;
         }
     }
 
@@ -419,9 +458,11 @@ impl Dialer {
     /// Connects to one of the addresses, the last good one first, and performs the handshake.
     async fn dial(&mut self) -> Result<OutboundConnection, DialError> {
         let (shared, target) = (Rc::clone(&self.shared), &self.target.borrow().clone());
-        let mut tried = self.known_good;
+        let known_good = self.known_good.clone();
+        let mut tried = known_good.as_ref().map(|&(address, _)| address);
         let mut failed = None;
-        if let Some(address) = tried {
+        if let Some((address, name)) = &known_good {
+            let address = (*address, name.as_ref());
             // The peer may need the secret, which is only sent to the address in the membership.
             match connect_to(&shared, target.server_id, address, AddressSource::Unverified, Purpose::Link)
                 .await
@@ -518,6 +559,7 @@ impl Drop for OpenLink<'_> {
     fn drop(&mut self) {
         self.queue.close();
         self.shared.links.linked.lock().remove(&self.server_id);
+        self.shared.membership.lost(self.server_id);
         self.shared.kept_connections.borrow_mut().remove(&self.server_id);
         self.shared.without_secret.borrow_mut().remove(&self.node_id);
         self.shared.emit(PeerEvent::Down { server_id: self.server_id, node_id: self.node_id });
@@ -581,7 +623,7 @@ async fn use_offer(
     Offer { stream, origin }: Offer,
     purpose: Purpose,
 ) -> Result<OutboundConnection, DialError> {
-    greet(shared, server_id, stream, origin.address, AddressSource::Offered(origin), purpose).await
+    greet(shared, server_id, stream, (origin.address, None), AddressSource::Offered(origin), purpose).await
 }
 
 /// Tries all addresses of a server except `tried` until one answers.
@@ -611,7 +653,7 @@ pub(crate) async fn connect_to_any(
         };
         for address in found.addresses.into_iter().filter(|&address| Some(address) != tried) {
             loopback::check_listener(shared, target.server_id, address);
-            match connect_to(shared, target.server_id, address, source, purpose).await {
+            match connect_to(shared, target.server_id, (address, Some(configured)), source, purpose).await {
                 Ok(connection) => return Ok(connection),
                 Err(error @ DialError::SecretSent { .. }) => return Err(error),
                 Err(error) => {
@@ -634,11 +676,11 @@ pub(crate) enum AddressSource {
     Offered(Origin),
 }
 
-/// Connects to `address` and performs the handshake, in which either side may refuse the other.
+/// Connects to `address`, which was resolved from `name`, and performs the handshake, in which either side may refuse the other.
 pub(crate) async fn connect_to(
     shared: &Rc<Shared>,
     server_id: ServerId,
-    address: SocketAddr,
+    (address, name): (SocketAddr, Option<&PeerAddress>),
     source: AddressSource,
     purpose: Purpose,
 ) -> Result<OutboundConnection, DialError> {
@@ -648,7 +690,7 @@ pub(crate) async fn connect_to(
     let stream = tls::connect(shared.tls_handshaker.as_ref(), stream, address)
         .await
         .map_err(|error| DialError::Handshake { address, error })?;
-    greet(shared, server_id, stream, address, source, purpose).await
+    greet(shared, server_id, stream, (address, name), source, purpose).await
 }
 
 /// Performs the dialer's side of the handshake.
@@ -656,14 +698,20 @@ async fn greet(
     shared: &Rc<Shared>,
     server_id: ServerId,
     mut stream: Stream,
-    address: SocketAddr,
+    (address, name): (SocketAddr, Option<&PeerAddress>),
     source: AddressSource,
     purpose: Purpose,
 ) -> Result<OutboundConnection, DialError> {
     let handshake_error = |error| DialError::Handshake { address, error };
     let refuse = |refusal| DialError::RefusedByUs { address, refusal };
     certificate::check(shared, &stream, address, server_id).await.map_err(refuse)?;
-    let mine = shared.hello(server_id, purpose);
+    let mut mine = shared.hello(server_id, purpose);
+    let is_initialized = mine.from.cluster_id.is_some();
+    if let Some(name) = name.filter(|_| is_initialized) {
+        mine.from
+            .members
+            .insert_str(0, &ostler_node::dial_text(name, shared.membership.is_listed(server_id, name)));
+    }
     let mut sent = Greeting::Hello(mine.clone()).encode();
     let secrets = shared.trust.secrets();
     if shared.trust.supports_proofs() {
@@ -705,6 +753,9 @@ async fn greet(
     } else {
         shared.trust.admit_unproven(&mine, &hello, shown.as_ref()).map_err(refuse)?;
     }
+    if is_initialized && hello.from.cluster_id.is_some() {
+        shared.membership.check_answer(&hello, name).map_err(refuse)?;
+    }
     shared.standing(&hello).map_err(refuse)?;
     if version != expected {
         return Err(handshake_error(HandshakeError::Version { chosen: version, expected }));
@@ -712,6 +763,7 @@ async fn greet(
     Ok(OutboundConnection {
         stream,
         address,
+        name: name.cloned(),
         route,
         frames,
         hello,

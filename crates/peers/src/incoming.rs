@@ -171,10 +171,12 @@ async fn serve(
     }
     if !(we_are_initialized && peer_is_initialized) {
         // Another ensemble that still dials this address must not prevent a bootstrap.
-        if !(peer_is_initialized && shared.membership.is_stranger(&hello, shared.server_id())) {
-            // An empty server at another address must not replace a member.
+        let is_stranger = shared.membership.is_stranger(&hello, shared.server_id());
+        if !(peer_is_initialized && is_stranger) {
+            // An empty server at another address must not replace a member, and one with a wrong line must not join.
             let has_address = shared.dialer_wakers.borrow().contains_key(&server_id);
-            let is_trusted = is_trusted && (!has_address || shared.is_admitted(&hello.from));
+            let is_trusted =
+                is_trusted && if has_address { shared.is_admitted(&hello.from) } else { !is_stranger };
             shared.emit(PeerEvent::Heard { hello, standing: None, is_trusted });
         }
         return;
@@ -186,6 +188,7 @@ async fn serve(
     frames.expect(theirs);
     match hello.purpose {
         Purpose::Link => {
+            shared.membership.called(&hello);
             let reader =
                 LinkReader { stream, frames, mac: ours, version, server_id, node_id: hello.from.node_id };
             receive_frames(shared, reader, (address, route), hello).await;

@@ -1,5 +1,6 @@
 //! Addresses of other servers, and the membership information that the transport needs.
 
+pub use ostler_engine::address_book::QuorumAddress as PeerAddress;
 use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 
@@ -21,15 +22,6 @@ impl PeerTarget {
     }
 }
 
-/// A quorum address as configured.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct PeerAddress {
-    /// A host name, resolved at each attempt, or an IP address without brackets.
-    pub host: String,
-    /// The quorum port.
-    pub port: u16,
-}
-
 /// Provides membership information. Called on the peer thread for each connection, so it must not block.
 pub trait KnownServers: Send + Sync {
     /// Returns the membership status of the sender of `hello`. Called only if this server has a cluster and the sender
@@ -40,8 +32,26 @@ pub trait KnownServers: Send + Sync {
     /// The sender must be refused.
     fn standing(&self, hello: &Hello) -> Result<PeerStatus, Refusal>;
 
+    /// Checks the answer of a server of this cluster, before its [standing](Self::standing). `address` is `None` for an offered
+    /// connection.
+    ///
+    /// # Errors
+    /// The sender must be refused.
+    fn check_answer(&self, _hello: &Hello, _address: Option<&PeerAddress>) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Called when a trusted server of this cluster has completed the handshake.
     fn met(&self, _hello: &Hello) {}
+
+    /// Called when an outbound link is established, and when its process is found at another address.
+    fn reached(&self, _hello: &Hello, _address: Option<&PeerAddress>) {}
+
+    /// Called when an outbound link has ended.
+    fn lost(&self, _server_id: ServerId) {}
+
+    /// Called before the first frame of an inbound link is read.
+    fn called(&self, _hello: &Hello) {}
 
     /// Returns whether a process at this location may act as the server.
     fn admits(&self, _server_id: ServerId, _location: Location) -> bool {
@@ -63,8 +73,13 @@ pub trait KnownServers: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether the membership lists this address for the server.
+    /// Returns whether the secret may be sent to the server at this address.
     fn is_home(&self, _server_id: ServerId, _address: &PeerAddress) -> bool {
+        false
+    }
+
+    /// Returns whether the trusted membership has this address for the server. A process there replaces one at any other address.
+    fn is_listed(&self, _server_id: ServerId, _address: &PeerAddress) -> bool {
         false
     }
 

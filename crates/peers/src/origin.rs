@@ -13,7 +13,9 @@ use crate::socket::Stream;
 
 impl Origin {
     pub fn of(shared: &Shared, stream: &Stream, address: SocketAddr, server_id: ServerId) -> Origin {
-        let homes = shared.membership.homes(server_id);
+        let mut homes = shared.membership.homes(server_id);
+        let is_member = homes.iter().any(|home| shared.is_home(server_id, home));
+        homes.retain(|home| !is_member || shared.is_home(server_id, home));
         let certificate = match stream {
             Stream::Plain(_) => None,
             Stream::Tls(encrypted) => encrypted.certificate(),
@@ -31,7 +33,7 @@ impl Origin {
             is_certified: homes
                 .iter()
                 .any(|home| names.iter().any(|name| name.eq_ignore_ascii_case(&home.host))),
-            is_member: homes.iter().any(|home| shared.is_home(server_id, home)),
+            is_member,
         }
     }
 

@@ -156,7 +156,14 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
         None => {
             let dialed = match route {
                 Route::Dialed => {
-                    connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await
+                    connect_to(
+                        shared,
+                        server_id,
+                        (address, None),
+                        AddressSource::Unverified,
+                        Purpose::Question,
+                    )
+                    .await
                 }
                 Route::Offered => use_next_offer(shared, server_id, Purpose::Question).await,
             };

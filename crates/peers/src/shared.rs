@@ -198,7 +198,7 @@ impl Shared {
         }
     }
 
-    /// Returns whether the membership lists this address for the server. The secret is sent only to such addresses.
+    /// Returns whether the secret may be sent to the server at this address.
     pub fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
         self.membership.is_home(server_id, address)
     }

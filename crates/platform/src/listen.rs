@@ -23,9 +23,15 @@ pub struct ListenError {
     source: Error,
     /// This server's id, if it is in an ensemble.
     member: Option<ServerId>,
+    is_missing_address: bool,
 }
 
 impl ListenError {
+    /// Whether the name does not resolve, or this machine has none of its addresses.
+    pub fn is_missing_address(&self) -> bool {
+        self.is_missing_address
+    }
+
     /// Adds the server id to the error, since a wrong id selects another server's addresses.
     pub fn of_member(self, id: ServerId) -> ListenError {
         ListenError { member: Some(id), ..self }
@@ -144,7 +150,13 @@ pub fn bind(
         };
         tried += 1;
         if !is_retryable || attempts.is_some_and(|most| tried >= most.get()) {
-            return Err(ListenError { port_use, address: address.to_string(), source, member: None });
+            return Err(ListenError {
+                port_use,
+                address: address.to_string(),
+                source,
+                member: None,
+                is_missing_address: is_retryable,
+            });
         }
         if tried % WARN_EVERY == 1 {
             tracing::warn!(

@@ -1,7 +1,6 @@
 //! Runs `ostler_engine::Core` and connects it to the other threads.
 
 pub mod core_thread;
-mod foreign_lines;
 pub mod peer_addresses;
 pub mod rejoin;
 pub mod server_lines;

@@ -26,6 +26,8 @@ pub enum CoreEvent {
     Frontend(FrontendRequests),
     /// An event from the peer transport.
     Peer(PeerEvent),
+    /// The configuration file has changed, and has these `server.N` lines.
+    ServerLines(ostler_tree::ServerLines),
     /// Rounds up to this number are durable.
     Persisted(u64),
     /// A read of the log for a lagging follower has completed.

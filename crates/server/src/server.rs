@@ -379,6 +379,9 @@ impl Server {
         let dealer = ConnectionDispatcher::new(workers.handles.clone());
         let (acceptor, acceptor_handle) =
             Acceptor::new(ports.clients, shared.resources.clone(), dealer, door)?;
+        if reporting.context.server.config.reconfig_enabled {
+            consensus.core.open_client_ports_with(acceptor_handle.clone());
+        }
         let server = Server {
             addresses,
             super_file: None,

@@ -62,6 +62,13 @@ impl Identity {
             ..self
         }
     }
+
+    /// Returns the id that names the folder of the cluster's backups. `deployment` is the id of its last relocation, or 0. A restore takes
+    /// the result for the cluster id, so it has the same defaults.
+    pub fn backup_id(self, deployment: u64) -> u64 {
+        let bits = TAG_BITS + AUTHORS_TAG_BITS;
+        if deployment == 0 { self.cluster_id } else { deployment << bits | (self.cluster_id % (1 << bits)) }
+    }
 }
 
 fn has_tag(cluster_id: u64) -> bool {

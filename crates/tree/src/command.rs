@@ -131,6 +131,15 @@ pub enum Command<'a> {
         version: Zxid,
         lines: crate::ServerLines,
     },
+    /// Gives members other addresses at once, and begins a new [`Deployment`](crate::Deployment). Their roles stay. Consumes a zxid,
+    /// which becomes the membership version. Needs the feature level [`Settings::RELOCATIONS`].
+    Relocate {
+        /// The version of the membership that is changed.
+        version: Zxid,
+        /// The id of the deployment.
+        deployment: u64,
+        lines: crate::ServerLines,
+    },
 }
 
 /// Largest boot number: it has 24 bits of the session id.

@@ -91,8 +91,8 @@ pub use in_doubt::{InDoubt, WriteOutcome};
 pub use incremental_apply::Totals;
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
 pub use membership::{
-    LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig, ReconfigRequest,
-    ServerLines, Slots, Step,
+    Deployment, LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig,
+    ReconfigRequest, ServerLines, Slots, Step, has_address, is_placeholder, placeholder,
 };
 pub use merge_sort::MergeSort;
 pub use outcome::{

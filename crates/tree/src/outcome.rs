@@ -78,6 +78,11 @@ pub enum Outcome {
         /// zxid of the change.
         zxid: Zxid,
     },
+    /// The members have their new addresses.
+    Relocated {
+        /// zxid of the change, which is also the membership version.
+        zxid: Zxid,
+    },
     /// A client's pending reconfig has completed or was abandoned.
     Reconfigured {
         /// Id of the request. Its session may have been attached elsewhere since.
@@ -192,6 +197,8 @@ pub enum Ignored {
     NotReplaceable,
     /// Edited lines while another change is pending, for another version of the membership, or without a voter.
     NotFollowed,
+    /// A relocation of another version of the membership, or without an id.
+    NotRelocated,
 }
 
 /// The successful answer of an operation.

@@ -46,8 +46,11 @@ impl Settings {
     /// The feature level from which sequence numbers end instead of wrapping, and versions skip -1. It is set only if a counter is
     /// [high](crate::State::has_high_counters), so that other ensembles stay readable by release 0.5.
     pub const BOUNDED_COUNTERS: u32 = 8;
+    /// The feature level from which the log may hold [`Command::Relocate`](crate::Command::Relocate). It is set only with the first such
+    /// command, so that other ensembles stay readable by release 0.6.
+    pub const RELOCATIONS: u32 = 9;
     /// The highest feature level that this release can apply. Logs and snapshots with a higher one are rejected.
-    pub const NEWEST_LEVEL: u32 = Settings::BOUNDED_COUNTERS;
+    pub const NEWEST_LEVEL: u32 = Settings::RELOCATIONS;
 
     pub(crate) fn has_tenants(&self) -> bool {
         self.feature_level >= Settings::TENANTS

@@ -247,6 +247,9 @@ impl State {
             Command::AbandonReconfig { begun, error } => self.abandon_reconfig(*begun, *error),
             Command::BeginReplace { server, node } => self.begin_replace(*server, *node),
             Command::FollowLines { version, lines } => self.follow_lines(*version, lines),
+            Command::Relocate { version, deployment, lines } => {
+                self.relocate((*version, *deployment), lines, changes)
+            }
         }
     }
 

@@ -65,6 +65,11 @@ pub enum Command {
         version: i64,
         lines: Vec<(i64, String)>,
     },
+    /// Gives the members of this version other addresses.
+    Relocate {
+        version: i64,
+        lines: Vec<(i64, String)>,
+    },
     Finish {
         begun: u64,
     },
@@ -270,13 +275,19 @@ impl<'a> Reader<'a> {
             }
             14 => Command::Replace { server: self.u8()?, node: self.u64()? },
             17 => Command::ForgetMembers,
-            24 => {
+            24 => Command::FollowLines { version: self.i64()?, lines: self.lines()? },
+            25 => {
                 let version = self.i64()?;
-                let lines = self.members(true)?.into_iter().map(|(id, _, line)| (id, line)).collect();
-                Command::FollowLines { version, lines }
+                // The id of the deployment, which no client sees.
+                self.take(8)?;
+                Command::Relocate { version, lines: self.lines()? }
             }
             _ => return None,
         })
+    }
+
+    fn lines(&mut self) -> Option<Vec<(i64, String)>> {
+        Some(self.members(true)?.into_iter().map(|(id, _, line)| (id, line)).collect())
     }
 
     fn members(&mut self, has_long_ids: bool) -> Option<Vec<(i64, u64, String)>> {
@@ -383,6 +394,7 @@ mod tests {
             tree::Command::BeginReplace { .. } => &[14],
             tree::Command::ForgetMembers => &[17],
             tree::Command::FollowLines { .. } => &[24],
+            tree::Command::Relocate { .. } => &[25],
         }
     }
 
@@ -433,7 +445,7 @@ mod tests {
         let hash = |byte| vec![byte; 32];
         let attached = || [u64(7), u64(2), u32(4), vec![1]].concat();
         let ended = |condition| [u64(7), vec![condition], u64(2), u64(3), vec![2], u64(8), vec![1]].concat();
-        let golden: [(u8, &[Vec<u8>], Command); 26] = [
+        let golden: [(u8, &[Vec<u8>], Command); 27] = [
             (1, &[vec![1], u32(2)], Command::RegisterBoot { server: 1, boot: 2 }),
             (10, &[vec![1], u32(2), u64(3)], Command::RegisterBoot { server: 1, boot: 2 }),
             (
@@ -479,6 +491,11 @@ mod tests {
                 24,
                 &[u64(5), vec![1], u64(3), u64(0), text(LINE)],
                 Command::FollowLines { version: 5, lines: vec![(3, LINE.to_owned())] },
+            ),
+            (
+                25,
+                &[u64(5), u64(9), vec![1], u64(3), u64(0), text(LINE)],
+                Command::Relocate { version: 5, lines: vec![(3, LINE.to_owned())] },
             ),
         ];
         assert_eq!(kinds(&tree::Command::ForgetMembers), [17]);

@@ -438,6 +438,11 @@ impl Model {
                 }
             }
             Command::FollowLines { version, lines } => self.members.follow(self.index, version, &lines),
+            Command::Relocate { version, lines } => {
+                if self.members.relocate(version, &lines) {
+                    self.members_changed();
+                }
+            }
             Command::Finish { begun } => match self.members.end(begun, true) {
                 Ended::OfMembers => self.members_changed(),
                 Ended::OfDisk | Ended::Nothing => {}

@@ -166,6 +166,26 @@ impl Members {
         }
     }
 
+    /// Gives members other addresses, also in a pending change that keeps theirs.
+    pub(crate) fn relocate(&mut self, version: i64, lines: &[(i64, String)]) -> bool {
+        if self.servers.is_empty() || version != self.version {
+            return false;
+        }
+        for (id, line) in lines {
+            let Some(member) = self.servers.get_mut(id) else { continue };
+            let wanted = match self.pending.as_mut().map(|pending| &mut pending.goal) {
+                Some(Goal::Servers(_, servers) | Goal::Lines(servers)) => servers.get_mut(id),
+                Some(Goal::Disk { .. }) | None => None,
+            };
+            let line = ServerSpec::parse(line).expect("the line of a server");
+            let wanted = wanted.filter(|wanted| wanted.spec.addresses == member.spec.addresses);
+            for Member { spec, .. } in wanted.into_iter().chain([member]) {
+                *spec = ServerSpec { role: spec.role, ..line.clone() };
+            }
+        }
+        true
+    }
+
     /// Starts the change for a member that rejoins with another disk.
     pub(crate) fn replace(&mut self, begun: u64, server: u8, node: u64) {
         let is_member = self.servers.get(&i64::from(server)).is_some_and(|member| member.node != node);

@@ -513,6 +513,7 @@ impl Server {
             .with_random_first_boot(self.node.0);
         let cleaner = CleanerSettings { interval_ms: Millis(CLEANER_MS), ..CleanerSettings::default() };
         let settings = CoreSettings {
+            address_book: None,
             placement: PlacementSettings {
                 priority: self.priority,
                 is_drained: self.is_drained,

@@ -57,6 +57,7 @@ mod kind {
     /// The end of a session, followed by the evidence for its cause.
     pub(super) const END_WITH_EVIDENCE: u8 = 23;
     pub(super) const FOLLOW_LINES: u8 = 24;
+    pub(super) const RELOCATE: u8 = 25;
 }
 
 /// A log entry has a valid checksum but cannot be decoded. The cause is a newer release or a bug.
@@ -240,6 +241,11 @@ impl CommandBuffer {
                 b.put_i64(version.0);
                 put_lines(b, lines);
             }),
+            Command::Relocate { version, deployment, lines } => self.push(kind::RELOCATE, |b| {
+                b.put_i64(version.0);
+                b.extend_from_slice(&deployment.to_be_bytes());
+                put_lines(b, lines);
+            }),
             Command::Write { .. } => unreachable!("writes are kept as received: push_write"),
         }
     }
@@ -390,7 +396,7 @@ impl EncodedAuth {
     }
 
     /// Encoded size in bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 }
@@ -562,6 +568,11 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], auth: &mut AuthCache) -> Result<Decode
             Command::BeginReplace { server: f.slot("server")?, node: NodeId(f.u64("node")?) }
         }
         kind::FOLLOW_LINES => Command::FollowLines { version: Zxid(f.i64("version")?), lines: f.lines()? },
+        kind::RELOCATE => Command::Relocate {
+            version: Zxid(f.i64("version")?),
+            deployment: f.u64("deployment")?,
+            lines: f.lines()?,
+        },
         other => return Err(CommandError::Unknown { what: "command kind", value: other.into() }),
     };
     let decoded = match kind {

@@ -74,12 +74,11 @@ impl ExpansionProgress {
     }
 
     /// Completes the expansion, unless the last observation found an obstacle.
-    pub(super) fn try_complete(&mut self) -> bool {
+    pub(super) fn try_complete(&mut self) {
         if !self.is_complete && self.obstacle.is_none() {
             self.is_complete = true;
             self.conflicts.clear();
         }
-        self.is_complete
     }
 
     /// Looks for an obstacle. `is_alone` means that Raft has no other node.
@@ -227,14 +226,10 @@ pub(super) fn yields_to(
 }
 
 /// Returns the commands that make the membership of a single server match its configuration.
-pub(super) fn adopt_own_lines(
-    stored: &Membership,
-    settings: &CoreSettings,
-    is_starting: bool,
-) -> Vec<Command<'static>> {
+pub(super) fn adopt_own_lines(stored: &Membership, settings: &CoreSettings) -> Vec<Command<'static>> {
     let (count, mut members, mut commands) = (stored.members.len(), settings.own_members.clone(), Vec::new());
     members.retain(|_, member| settings.adopts_all_lines || member.node.is_some());
-    let differs = count == 1 && (members.len() > 1 || is_starting && has_moved(stored, settings));
+    let differs = count == 1 && members.len() > 1;
     if count > 0 && settings.is_standalone || differs {
         // The client of the pending reconfig is still waiting for a reply.
         if let Some(pending) = &stored.pending {
@@ -247,17 +242,6 @@ pub(super) fn adopt_own_lines(
         commands.push(Command::AdoptMembers { members });
     }
     commands
-}
-
-/// Whether the file's only line replaces the stored one, so that a copy does not pass its original's address on to the servers that
-/// `reconfig` adds. The new version would hide a rollback from listed servers, so a file that has any keeps the stored line.
-fn has_moved(stored: &Membership, settings: &CoreSettings) -> bool {
-    settings.own_members.len() == 1
-        && settings.replicated.reconfig_enabled
-        && stored.lines().iter().any(|(server, stored)| {
-            let own = settings.own_members.get(server).filter(|own| own.node.is_some() && own.spec.votes());
-            own.is_some_and(|own| !own.spec.has_wildcard() && !identity::share_address(&own.spec, stored))
-        })
 }
 
 impl Expansion {

@@ -69,7 +69,7 @@ fn missing(
     (state.settings().feature_level + 1..=settings.replicated.feature_level).filter(move |&level| match level
     {
         // The first command that needs this level sets it.
-        Settings::EDITED_LINES => false,
+        Settings::EDITED_LINES | Settings::RELOCATIONS => false,
         Settings::PRECISE_AGES => {
             settings.replicated.extended_types_enabled && settings.cleaner.is_frequent()
         }

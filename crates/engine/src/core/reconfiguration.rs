@@ -18,6 +18,7 @@ use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
 use super::edited_lines::EditedLines;
 use super::expansion::ExpansionProgress;
 use super::peers::Peers;
+use super::relocation;
 use super::settings::CoreSettings;
 use crate::codec::command::membership_context;
 use crate::peer::LINES_VERSION;
@@ -66,6 +67,8 @@ pub(super) struct Inputs<'a> {
     pub(super) last: LogIndex,
     /// The match index of each other node.
     pub(super) matched: BTreeMap<NodeId, LogIndex>,
+    /// A random number of this process.
+    pub(super) nonce: u64,
     pub(super) now: MonoTime,
 }
 
@@ -83,6 +86,10 @@ impl Inputs<'_> {
     /// Returns the entry that began the pending change.
     fn begun(&self) -> Option<LogIndex> {
         self.members.pending.as_ref().map(|pending| pending.begun)
+    }
+
+    fn is_confirmed(&self, server: ServerId) -> bool {
+        self.settings.address_book.as_ref().is_none_or(|book| !book.lock().is_unconfirmed(server))
     }
 
     fn is_reachable(&self, slot: Slot) -> bool {
@@ -122,9 +129,14 @@ impl Reconfiguration {
 
     /// Returns the actions of the next step, in order.
     pub(super) fn check(&mut self, inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
-        let &Inputs { settings, members, peers, expansion, now, .. } = inputs;
+        let &Inputs { settings, logged, members, peers, expansion, now, .. } = inputs;
         if members.members.is_empty() {
             return Vec::new();
+        }
+        let relocation = relocation::correct_addresses(members, (logged, settings), inputs.nonce);
+        if !relocation.is_empty() {
+            self.proposed(inputs.last, now);
+            return relocation.into_iter().map(Action::Propose).collect();
         }
         if expansion.follows_outdated_lines(members, settings, peers) {
             return self.abandon(inputs);
@@ -165,7 +177,11 @@ impl Reconfiguration {
 
     fn next_step(&self, members: &Membership, inputs: &Inputs<'_>) -> Step {
         let &Inputs { peers, last, now, .. } = inputs;
-        let node_of = |slot| peers.node_of(members.id_of(slot), now);
+        let node_of = |slot| {
+            Some(members.id_of(slot))
+                .filter(|&it| inputs.is_confirmed(it))
+                .and_then(|it| peers.node_of(it, now))
+        };
         // A node with an empty log is never caught up, however short the leader's log is.
         let is_caught_up = |node| {
             let matched = inputs.matched.get(&node).map_or(0, |matched| matched.0);
@@ -190,7 +206,7 @@ impl Reconfiguration {
         match step {
             // A node that joined in an abandoned change no longer announces itself as uninitialized.
             Step::Idle => {
-                let linked = peers.links_up();
+                let linked = peers.links_up().filter(|(_, link)| inputs.is_confirmed(link.server));
                 let commands = linked
                     .filter_map(|(node, link)| self.replacement(link.server, node, members, peers, now));
                 Some(commands.map(Action::Propose).collect())
@@ -242,7 +258,8 @@ impl Reconfiguration {
     }
 }
 
-/// Begins the change to the edited lines of a majority, if it can succeed. No change may be pending.
+/// Begins the change to the edited lines of a majority, or else to the addresses that the membership lacks, if it can succeed. No change
+/// may be pending.
 fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
     let &Inputs { settings, logged, members, peers, now, .. } = inputs;
     let corrected = inputs.expansion.corrected_lines(members, settings, peers);
@@ -252,7 +269,11 @@ fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
     }
     // A server of an earlier release that is down now is refused when it returns.
     let is_understood = || peers.links_up().all(|(node, _)| peers.supports(node, LINES_VERSION));
-    let Some(lines) = edits.poll_agreed(members, now).filter(|_| is_enabled && is_understood()) else {
+    let completed = || {
+        settings.address_book.as_ref().filter(|_| inputs.expansion.is_complete())?.lock().completed_lines()
+    };
+    let agreed = edits.poll_agreed(members, now).filter(|_| is_enabled);
+    let Some(lines) = agreed.or_else(completed).filter(|_| is_understood()) else {
         return Vec::new();
     };
     let voters = lines.iter().filter(|(_, line)| line.votes());

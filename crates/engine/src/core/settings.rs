@@ -7,6 +7,7 @@ use ostler_tree::{Member, Settings};
 use ostler_types::ServerId;
 
 use crate::EnsembleView;
+use crate::address_book::SharedAddressBook;
 use crate::leader::cleaner::CleanerSettings;
 use crate::leader::expiry::ExpirySettings;
 use crate::placement::PlacementSettings;
@@ -31,4 +32,6 @@ pub struct CoreSettings {
     pub queue_bytes: usize,
     pub ensemble: Arc<EnsembleView>,
     pub placement: PlacementSettings,
+    /// `None` if the server can have no peers, or its transport has no addresses.
+    pub address_book: Option<SharedAddressBook>,
 }

@@ -134,6 +134,7 @@ fn compare_digest(leader: &mut Core, node: NodeId, index: LogIndex, digest: u64)
 
 pub(super) fn settings() -> CoreSettings {
     CoreSettings {
+        address_book: None,
         placement: Default::default(),
         replicated: Settings::default(),
         cleaner: CleanerSettings::default(),

@@ -306,6 +306,7 @@ impl World {
         let replicator =
             Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone).unwrap();
         let settings = CoreSettings {
+            address_book: None,
             placement: Default::default(),
             replicated: Settings {
                 extended_types_enabled: true,

@@ -22,6 +22,9 @@ use super::{
 /// cluster id before it has the membership.
 pub(super) const ADMISSION_MS: Millis = Millis(3_000);
 
+/// Silence is no evidence, so a server that has found a cluster waits for it until it is restarted.
+const IF_GONE: &str = "If those servers are gone for good, and a backup is being restored, restart this one";
+
 /// Tracks the announcements that an uninitialized server receives, and decides whether it bootstraps a cluster or joins
 /// one.
 pub struct Discovery {
@@ -480,12 +483,12 @@ impl Discovery {
         match self.initialized.values().find_map(|(_, status)| status.clone()) {
             Some(PeerStatus::Replaceable { .. }) if matches!(this, PriorData::Restored(_)) => format!(
                 "{this}, but servers in its server.N lines (seen at {servers}) belong to another cluster; to keep this \
-                 data, on those servers and no others, {DISCARD}. To keep theirs, do that here"
+                 data, on those servers and no others, {DISCARD}. To keep theirs, do that here. {IF_GONE}"
             ),
             Some(PeerStatus::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
                  ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \
-                 majority of the servers has lost its disks, there is no leader; see `ostler recover --help`"
+                 majority of the servers has lost its disks, there is no leader; see `ostler recover --help`. {IF_GONE}"
             ),
             None => format!(
                 "{this}, and is asking the cluster (seen at {servers}) whether server {me} is a member. If this \

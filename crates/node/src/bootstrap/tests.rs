@@ -587,3 +587,25 @@ fn a_majority_starts_from_its_newest_backup_and_never_empty() {
         }
     }
 }
+
+#[test]
+fn an_introduction_reads_back() {
+    let line = |id: u8| (id.into(), ServerSpec::parse(&format!("[::{id}]:1:2")).unwrap());
+    let lines = ServerLines::from([line(1), line(2)]);
+    let member = |(node, (id, spec))| (id, Member { node: Some(NodeId(node)), spec });
+    let mut members =
+        crate::initial_state((1..).zip(lines.clone()).map(member).collect(), 7, 1).membership().clone();
+    members.deployment = Deployment { id: u64::MAX, since: LogIndex(26) };
+    let mut book = AddressBook::new(1.into(), lines.clone(), true, None);
+    book.observe(&members);
+    let dialed = QuorumAddress::all(&line(2).1).next().unwrap();
+    let text = dial_text(&dialed, true) + &introduction_text(&book, 1.into());
+    let read = |version, text| introduction((1.into(), NodeId(1)), 5, version, text);
+    let full = read(RELOCATIONS_VERSION, &text);
+    assert_eq!((full.lines, full.deployment, full.dialed), (lines, members.deployment, Some(dialed)));
+    assert_eq!(full.claim, Some(MembershipClaim { version: members.version, is_voter: true }));
+    assert!(full.supports_relocation && full.is_trusted && full.is_listed);
+    let damaged = read(RELOCATIONS_VERSION - 1, "deployment=1,dialed=x,version=");
+    assert_eq!((damaged.deployment, damaged.dialed, damaged.claim), (Deployment::default(), None, None));
+    assert!(!damaged.supports_relocation && !damaged.is_trusted && !damaged.is_listed);
+}

@@ -9,26 +9,26 @@ use rustix::process::Signal;
 use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
-const THREE: [u8; 3] = [1, 2, 3];
+pub const THREE: [u8; 3] = [1, 2, 3];
 
 fn hosts() -> Ensemble {
     Ensemble::numbered(vec![1, 2, 3, 1, 2, 3])
 }
 
-fn start_with(ensemble: &mut Ensemble, id: u8, members: &[u8], settings: &str) {
+pub fn start_with(ensemble: &mut Ensemble, id: u8, members: &[u8], settings: &str) {
     let members: Vec<_> = members.iter().map(|&id| (id, "participant")).collect();
     ensemble.configure(id, &members, settings);
     ensemble.start(id);
 }
 
-fn create(ensemble: &Ensemble, id: u8, path: &str) {
+pub fn create(ensemble: &Ensemble, id: u8, path: &str) {
     block_on(async {
         ensemble.client(id).await.create(path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
     });
 }
 
 /// Returns the names of the znodes that tests have created.
-fn znodes(ensemble: &Ensemble, id: u8) -> Vec<String> {
+pub fn znodes(ensemble: &Ensemble, id: u8) -> Vec<String> {
     let mut names = block_on(async {
         let client = ensemble.client(id).await;
         client.sync("/").await.unwrap();
@@ -41,7 +41,7 @@ fn znodes(ensemble: &Ensemble, id: u8) -> Vec<String> {
 
 /// Waits until a server does not serve, and gives the reason in `srvr`, `status` and its log.
 #[track_caller]
-fn wait_for_refusal(ensemble: &Ensemble, id: u8, reason: &str) {
+pub fn wait_for_refusal(ensemble: &Ensemble, id: u8, reason: &str) {
     wait_for(&format!("{reason:?} from server {id}"), || {
         let srvr = ensemble.word(id, "srvr");
         if srvr.contains(reason) && !srvr.contains("Mode:") { Ok(()) } else { Err(srvr) }
@@ -68,7 +68,7 @@ fn production(settings: &str) -> Ensemble {
     ensemble
 }
 
-fn copy(ensemble: &mut Ensemble, from: u8, to: u8) {
+pub fn copy(ensemble: &mut Ensemble, from: u8, to: u8) {
     ensemble.stop(from);
     ensemble.back_up(from, &ensemble.data_dir(to));
 }
@@ -181,6 +181,20 @@ fn a_restored_server_does_not_join_the_cluster_that_it_should_replace() {
         ensemble.start(id);
     }
     assert_eq!(znodes(&ensemble, 1), ["before"]);
+}
+
+#[test]
+fn a_restore_that_has_met_an_old_server_goes_on_after_a_restart() {
+    let mut ensemble = production("");
+    restore_on(&ensemble, &[4]);
+    (1..=2).for_each(|id| ensemble.stop(id));
+    ensemble.restore(1, &ensemble.data_dir(4));
+    ensemble.wipe(2);
+    (1..=2).for_each(|id| ensemble.start(id));
+    (1..=2).for_each(|id| wait_for_refusal(&ensemble, id, "restart this one"));
+    THREE.into_iter().for_each(|id| ensemble.stop(id));
+    (1..=2).for_each(|id| ensemble.start(id));
+    assert_eq!(znodes(&ensemble, 2), ["before"]);
 }
 
 #[test]

@@ -59,6 +59,7 @@ mod reconfig;
 mod recover;
 mod refusals;
 mod relay;
+mod relocation;
 mod reports;
 mod s3;
 mod secret_files;

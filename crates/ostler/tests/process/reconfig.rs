@@ -83,13 +83,20 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     };
     wait_for("the configuration files", has_line);
 
-    // Server 4 gets a new client port, which it opens only after a restart.
+    // Server 4 gets a new client port, which it opens at once.
     let moved = ensemble.member(4, "participant").rsplit_once(':').unwrap().0.to_owned();
     let port = ensemble.spare_address(4).port();
     ensemble.reconfig(1, &["--add", &format!("{moved}:{port}")]).unwrap();
-    ensemble.wait_for_log(4, "takes effect when this server is restarted");
+    for address in [ensemble.spare_address(4), ensemble.address(4)] {
+        wait_for("both ports", || {
+            ostler_testkit::words::four_letter_word(address, "srvr").is_ok_and(|it| it.contains("Mode:"))
+        });
+    }
     assert_eq!(ensemble.add(1, 4, "participant").unwrap(), [1, 2, 3, 4]);
     ensemble.wait_for_log(4, "no restart is needed");
+    wait_for("the end of the other port", || {
+        std::net::TcpStream::connect(ensemble.spare_address(4)).is_err()
+    });
 
     // A follower, then the leader.
     let leader = ensemble.leader(&[1, 2, 3, 4]);

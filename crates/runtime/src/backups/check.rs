@@ -21,10 +21,10 @@ pub(super) enum CheckLevel {
     Read,
 }
 
-/// Reads a snapshot back from the store, `read_bytes` at a time. `memory` is asked before each step of the restore.
+/// Reads a snapshot of this cluster back from the store, `read_bytes` at a time. `memory` is asked before each step of the restore.
 pub(super) fn check(
     place: &Arc<dyn StorageBackend>,
-    snapshot: &SavedSnapshot,
+    (snapshot, cluster_id): (&SavedSnapshot, u64),
     read_bytes: usize,
     memory: impl Fn(u64) -> bool + Sync,
 ) -> Result<CheckLevel, DataError> {
@@ -33,7 +33,7 @@ pub(super) fn check(
     let open = || SnapshotReader::open(&disk, Path::new(&name));
     let reader = open()?;
     let info = reader.info();
-    if info.meta.index != snapshot.index || info.meta.identity.cluster_id != snapshot.cluster_id {
+    if info.meta.index != snapshot.index || info.meta.identity.cluster_id != cluster_id {
         return Err(DataError::Inconsistent(format!("the contents of {name} do not match its name")));
     }
     match recovery::restore(reader, &info, &memory) {
@@ -174,7 +174,7 @@ mod tests {
         };
         let checked = |saved: &SavedSnapshot, bytes: &[u8], may_restore: bool| {
             place.write(&saved.name(), &mut &*bytes).unwrap();
-            check(&place, saved, 100, |_| may_restore)
+            check(&place, (saved, saved.cluster_id), 100, |_| may_restore)
         };
         assert_eq!(checked(&saved, &bytes, true).unwrap(), CheckLevel::Restored);
         assert_eq!(checked(&saved, &bytes, false).unwrap(), CheckLevel::Read);

@@ -108,6 +108,11 @@ impl BackupContext {
         role::decide(self.server.status.mode(), self.server.id, leader, &self.linked())
     }
 
+    /// Returns the id that names the folder in the store. A relocation changes it, so that a copy leaves its original's backups alone.
+    pub(super) fn folder(&self) -> u64 {
+        self.identity.backup_id(self.server.state.read().membership().deployment.id)
+    }
+
     /// Returns the index of the last applied entry.
     pub(super) fn applied(&self) -> u64 {
         self.server.state.read().applied_index().0

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ostler_backup::{PlaceError, SavedLog, Store, StoreError};
 use ostler_node::ArchiveCursor;
 use ostler_platform::clock;
-use ostler_storage::{ArchivedLog, Entry, LogReadError};
+use ostler_storage::{ArchivedLog, Entry, Identity, LogReadError};
 
 use super::context::BackupContext;
 use super::role::WriterRole;
@@ -27,6 +27,8 @@ const PEER_WAIT_FACTOR: u32 = 3;
 
 pub(super) struct LogArchiver {
     context: Arc<BackupContext>,
+    /// See [`BackupContext::folder`].
+    folder: u64,
     store: Option<Store>,
     /// Index of the last entry in the store; `None` before the first poll.
     end: Option<u64>,
@@ -80,6 +82,7 @@ impl LogArchiver {
     pub(super) fn new(context: Arc<BackupContext>) -> LogArchiver {
         LogArchiver {
             cursor: context.cursor(),
+            folder: context.folder(),
             context,
             store: None,
             end: None,
@@ -112,6 +115,11 @@ impl LogArchiver {
         let role = self.context.role();
         if role == WriterRole::Inactive {
             return;
+        }
+        if self.folder != self.context.folder() {
+            self.context.is_writer.store(false, Ordering::Relaxed);
+            self.context.has_other_history.store(false, Ordering::Relaxed);
+            *self = LogArchiver::new(self.context.clone());
         }
         self.next_iteration = now + self.context.config.log_interval;
         let result = self.archive(role == WriterRole::Writer, now);
@@ -169,7 +177,7 @@ impl LogArchiver {
 
     /// Lists files written by other servers, and returns the index of the last entry in the store.
     fn poll_store(&mut self, store: &Store, applied: u64) -> Result<u64, StoreError> {
-        let cluster_id = self.context.identity.cluster_id;
+        let cluster_id = self.folder;
         let Some(known) = self.end else {
             let contents = store.contents(cluster_id)?;
             self.last_name = contents.log.last().map(SavedLog::name).unwrap_or_default();
@@ -259,10 +267,13 @@ impl LogArchiver {
             None => (None, Instant::now(), Vec::new()),
         };
         all.extend(entries);
-        let log = ArchivedLog { identity: self.context.identity, entries: all };
+        let log = ArchivedLog {
+            identity: Identity { cluster_id: self.folder, ..self.context.identity },
+            entries: all,
+        };
         let bytes = log.encode();
         let (first, last) = (log.entries[0].index, log.entries[log.entries.len() - 1].index);
-        let cluster_id = self.context.identity.cluster_id;
+        let cluster_id = self.folder;
         let file = SavedLog { cluster_id, first, last, read_ms: read_ms as u64, bytes: bytes.len() as u64 };
         self.context.check_free_space(file.bytes)?;
         store.write(&file.name(), &mut &*bytes)?;

@@ -35,6 +35,8 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct SnapshotUploader {
     context: Arc<BackupContext>,
+    /// See [`BackupContext::folder`].
+    folder: u64,
     store: Option<Store>,
     started_ms: i64,
     /// Time of the next poll.
@@ -81,6 +83,7 @@ impl SnapshotUploader {
     pub(super) fn new(context: Arc<BackupContext>) -> SnapshotUploader {
         let pace = BandwidthLimit::new(context.server.config.snapshot_bytes_per_second);
         SnapshotUploader {
+            folder: context.folder(),
             context,
             store: None,
             started_ms: clock::wall_ms(),
@@ -96,13 +99,17 @@ impl SnapshotUploader {
 
     /// Makes a backup if one is due. Call about once a second.
     pub(super) fn tick(&mut self, stopped: &Receiver<()>, now: Instant) {
+        if self.folder != self.context.folder() {
+            *self = SnapshotUploader::new(self.context.clone());
+        }
         let is_writer = self.context.is_writer.load(Ordering::Relaxed);
         let is_triggered = is_writer && (!self.was_writer || self.context.is_snapshot_requested());
         let is_early = |at: Option<Instant>| at.is_some_and(|at| now < at);
         if is_early(self.not_before) || is_early(self.poll_at) && !is_triggered {
             return;
         }
-        if self.context.role() == WriterRole::Inactive {
+        // A server serves only after its relocation.
+        if self.context.role() == WriterRole::Inactive || self.folder != self.context.folder() {
             return;
         }
         self.was_writer = is_writer;
@@ -126,7 +133,7 @@ impl SnapshotUploader {
             Some(store) => store.clone(),
             None => self.store.insert(self.context.open()?).clone(),
         };
-        let snapshots = store.snapshots(self.context.identity.cluster_id)?;
+        let snapshots = store.snapshots(self.folder)?;
         // Ignore snapshots dated in the future, which would delay the next one until that date.
         let now_ms = clock::wall_ms() as u64;
         let newest = snapshots.iter().filter(|saved| saved.is_checked && saved.is_dated_by(now_ms)).max();
@@ -181,7 +188,7 @@ impl SnapshotUploader {
         let file = self.snapshot(stopped)?;
         let SnapshotInfo { meta, file_bytes, digest, .. } = file.info().clone();
         let saved = SavedSnapshot {
-            cluster_id: meta.identity.cluster_id,
+            cluster_id: self.folder,
             index: meta.index,
             // Rounded to seconds, as in the file name.
             created_ms: meta.created_ms / 1_000 * 1_000,
@@ -192,7 +199,12 @@ impl SnapshotUploader {
         let copied = started.elapsed();
         let permit = self.context.permit_for_copy();
         let memory = move |bytes| permit.as_ref().is_some_and(|permit| permit.take(bytes).is_ok());
-        let checked = match check::check(store.backend(), &saved, self.context.buffer_bytes, memory) {
+        let checked = match check::check(
+            store.backend(),
+            (&saved, meta.identity.cluster_id),
+            self.context.buffer_bytes,
+            memory,
+        ) {
             Ok(checked) => checked,
             Err(error) => {
                 // The copy must not be used. If removal fails, it still lacks the marker of a verified snapshot.
@@ -238,14 +250,14 @@ impl SnapshotUploader {
 
     /// Removes expired backups.
     fn prune(&self, store: &Store) -> Result<(), BackupError> {
-        let contents = store.contents(self.context.identity.cluster_id)?;
+        let contents = store.contents(self.folder)?;
         if !contents.is_whole() {
             self.context.request_snapshot();
         }
         let (keep, interval) = (self.context.config.keep, self.context.config.interval);
         let expired = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
         expired.iter().try_for_each(|name| store.remove(name))?;
-        store.remove_incomplete(self.context.identity.cluster_id);
+        store.remove_incomplete(self.folder);
         if !expired.is_empty() {
             tracing::info!(files = expired.len(), "removed old backups");
         }

@@ -1,6 +1,8 @@
 //! Startup of an ensemble member: opens the peer port and obtains data that belongs to a cluster.
 
 use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -224,8 +226,9 @@ fn initialize(
         says += &format!(",{}", ostler_node::EXPECTS_DATA_ITEM);
     }
     let myself = introduction.of(None, node, (0, 0), says);
-    let (peers, address_book, names) =
-        start_peers(config, ensemble, &directory, (myself, None), sender, certificates)?;
+    let address_book = Arc::new(PeerAddressBook::new(ensemble.clone(), policy(config)));
+    let (peers, names) =
+        start_peers(config, ensemble, &directory, (myself, &address_book), sender, certificates)?;
     address_book.update_peers(&peers);
     let ended =
         |_| RecoveryError::from(DataError::Inconsistent("stopped before joining a cluster".to_owned()));
@@ -286,7 +289,7 @@ fn initialize(
         ),
     };
     take_over::fence_and_record(&config.data)?;
-    peers.set_myself(introduction.of_data(&recovered.data));
+    peers.set_myself(introduction.of_data(&recovered.data, &address_book));
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership, public_line })
 }
@@ -305,14 +308,13 @@ fn resume(
         .data
         .is_sole_voter()
         .then(|| SoleVoter::new(NodeId(recovered.data.identity.node_id), &recovered.data.state));
-    let (peers, address_book, _) = start_peers(
-        config,
-        ensemble,
-        directory,
-        (introduction.of_data(&recovered.data), sole_voter),
-        sender,
-        certificates,
-    )?;
+    let accepted = recovery::data_paths(&config.data).accepted_lines().map_err(RecoveryError::from)?;
+    let address_book = Arc::new(PeerAddressBook::new(
+        ensemble.clone(),
+        PeerPolicy { sole_voter, accepted, ..policy(config) },
+    ));
+    let myself = introduction.of_data(&recovered.data, &address_book);
+    let (peers, _) = start_peers(config, ensemble, directory, (myself, &address_book), sender, certificates)?;
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership, public_line: None })
 }
@@ -343,36 +345,51 @@ impl LocalIdentity<'_> {
         }
     }
 
-    fn of_data(&self, recovered: &ostler_node::Recovered) -> Myself {
-        let identity = recovered.identity;
-        let members = ostler_node::members_text(&self.ensemble.servers, self.ensemble.this())
-            + &ostler_node::claim_text(recovered.state.membership(), Some(NodeId(identity.node_id)));
+    fn of_data(&self, recovered: &ostler_node::Recovered, address_book: &PeerAddressBook) -> Myself {
+        let (identity, members) = (recovered.identity, address_book.introduction_text(&recovered.state));
         self.of(Some(identity), NodeId(identity.node_id), recovered.last(), members)
     }
+}
+
+fn policy(config: &ServerConfig) -> PeerPolicy {
+    let from_any_address = config.quorum.from_any_address.clone();
+    PeerPolicy {
+        has_reconfig: config.reconfig_enabled,
+        is_migration_trial: config.sessions.is_migration_trial,
+        from_any_address,
+        ..PeerPolicy::default()
+    }
+}
+
+/// Opens the quorum ports. Of several addresses, one is enough: the transport opens the others when they appear.
+fn bind_quorum_ports(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+) -> Result<Vec<TcpListener>, listen::ListenError> {
+    let bind = |address, attempts| listen::bind(PortUse::Servers, address, ostler_peers::BACKLOG, attempts);
+    let (addresses, mut listeners) = (ensemble.quorum_listen(), Vec::new());
+    if addresses.len() > 1 {
+        for address in &addresses {
+            match bind(address, Some(NonZeroU32::MIN)) {
+                Err(error) if error.is_missing_address() => {}
+                bound => listeners.extend(bound?),
+            }
+        }
+    }
+    if listeners.is_empty() { bind(&addresses[0], config.listen.bind_attempts) } else { Ok(listeners) }
 }
 
 fn start_peers(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     directory: &Path,
-    (myself, sole_voter): (Myself, Option<SoleVoter>),
+    (myself, address_book): (Myself, &Arc<PeerAddressBook>),
     sender: &CoreSender,
     certificates: &Arc<Certificates>,
-) -> Result<(Peers, Arc<PeerAddressBook>, Arc<NameDefault>), BootstrapError> {
-    let from_any_address = config.quorum.from_any_address.clone();
-    let policy = PeerPolicy { has_reconfig: config.reconfig_enabled, from_any_address, sole_voter };
-    let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()).with_policy(policy));
+) -> Result<(Peers, Arc<NameDefault>), BootstrapError> {
     let settings = peer_settings(config, directory, certificates)?;
     // Bind only now: deriving secrets from passwords takes a while, and peers would wait for a reply.
-    let mut listeners = Vec::new();
-    for address in ensemble.quorum_listen() {
-        listeners.extend(listen::bind(
-            PortUse::Servers,
-            &address,
-            ostler_peers::BACKLOG,
-            config.listen.bind_attempts,
-        )?);
-    }
+    let listeners = bind_quorum_ports(config, ensemble)?;
     let on_event = {
         let sender = sender.clone();
         move |event| {
@@ -383,7 +400,10 @@ fn start_peers(
     };
     let names = settings.name_default.clone();
     let peers = Peers::start(settings, listeners, myself, address_book.clone(), on_event)?;
-    Ok((peers, address_book, names))
+    if ensemble.quorum_listen().len() > 1 {
+        peers.listen_also(ensemble.quorum_listen());
+    }
+    Ok((peers, names))
 }
 
 pub(super) fn configured_secrets(config: &ServerConfig) -> Result<Vec<Secret>, BootstrapError> {

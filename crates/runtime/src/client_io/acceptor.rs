@@ -2,8 +2,10 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -22,8 +24,7 @@ use crate::messages::AcceptedConnection;
 use crate::stats::ServerStatus;
 
 const WAKE: Token = Token(0);
-/// The first listener; the others follow.
-const LISTENER: usize = 1;
+const LISTENER: Token = Token(1);
 /// Length of the listen queue, which the kernel caps at `net.core.somaxconn`. ZooKeeper uses Java's default of 50,
 /// which a reconnect storm overflows at once.
 const DEFAULT_BACKLOG: i32 = 4096;
@@ -41,6 +42,30 @@ pub struct Listener {
     linearizable: Vec<std::net::TcpListener>,
     /// TLS-only ports.
     secure: Vec<std::net::TcpListener>,
+    options: PortOptions,
+}
+
+/// The options of a port, which accepted sockets inherit.
+#[derive(Clone, Copy, Debug, Default)]
+struct PortOptions {
+    backlog: i32,
+    keeps_alive: bool,
+    buffer_bytes: Option<usize>,
+}
+
+impl PortOptions {
+    fn apply(self, socket: &std::net::TcpListener) -> std::io::Result<()> {
+        let socket = SockRef::from(socket);
+        // Neither option matters for correctness.
+        let _ = socket.set_tcp_nodelay(true);
+        if self.keeps_alive {
+            let _ = socket.set_tcp_keepalive(&TcpKeepalive::new());
+        }
+        let Some(bytes) = self.buffer_bytes else { return Ok(()) };
+        limit_unsent(&socket, bytes.try_into().unwrap_or(u32::MAX));
+        // Linux doubles the value, to allow for its overhead.
+        socket.set_recv_buffer_size(bytes / 2)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,24 +86,16 @@ impl Listener {
         let clients = open(PortUse::Clients, &config.client)?;
         let linearizable = open(PortUse::Linearizable, &config.linearizable)?;
         let secure = open(PortUse::Secure, &config.secure)?;
-        for socket in clients.iter().chain(&linearizable).chain(&secure) {
-            // Accepted sockets inherit both options. Neither matters for correctness.
-            let socket = SockRef::from(socket);
-            let _ = socket.set_tcp_nodelay(true);
-            if config.tcp_keep_alive {
-                let _ = socket.set_tcp_keepalive(&TcpKeepalive::new());
-            }
-        }
-        Ok(Listener { clients, linearizable, secure })
+        let options = PortOptions { backlog, keeps_alive: config.tcp_keep_alive, buffer_bytes: None };
+        // Only a limit on the buffers can fail.
+        clients.iter().chain(&linearizable).chain(&secure).for_each(|socket| drop(options.apply(socket)));
+        Ok(Listener { clients, linearizable, secure, options })
     }
 
     /// Limits the unread and the unsent bytes of new connections. This must precede the handshake, which announces a window.
-    pub fn limit_buffers(&self, bytes: usize) -> std::io::Result<()> {
-        self.all().map(|(socket, _)| SockRef::from(socket)).try_for_each(|socket| {
-            limit_unsent(&socket, bytes.try_into().unwrap_or(u32::MAX));
-            // Linux doubles the value, to allow for its overhead.
-            socket.set_recv_buffer_size(bytes / 2)
-        })
+    pub fn limit_buffers(&mut self, bytes: usize) -> std::io::Result<()> {
+        self.options.buffer_bytes = Some(bytes);
+        self.all().try_for_each(|(socket, _)| self.options.apply(socket))
     }
 
     /// Returns the address of the plaintext client port, if any.
@@ -108,7 +125,7 @@ impl Listener {
     }
 
     fn all(&self) -> impl Iterator<Item = (&std::net::TcpListener, Port)> {
-        let Listener { clients, linearizable, secure } = self;
+        let Listener { clients, linearizable, secure, .. } = self;
         let plain = clients.iter().map(|socket| (socket, Port::Plain));
         let linearizable = linearizable.iter().map(|socket| (socket, Port::Linearizable));
         plain.chain(linearizable).chain(secure.iter().map(|socket| (socket, Port::Secure)))
@@ -117,6 +134,12 @@ impl Listener {
 
 fn first_address(sockets: &[std::net::TcpListener]) -> std::io::Result<Option<SocketAddr>> {
     sockets.first().map(std::net::TcpListener::local_addr).transpose()
+}
+
+fn register(poll: &Poll, socket: std::net::TcpListener) -> std::io::Result<mio::net::TcpListener> {
+    let mut socket = mio::net::TcpListener::from_std(socket);
+    poll.registry().register(&mut socket, LISTENER, Interest::READABLE)?;
+    Ok(socket)
 }
 
 /// Destination of connections to the TLS port.
@@ -136,20 +159,30 @@ impl SecurePort {
 /// The accept loop for all client ports.
 pub struct Acceptor {
     poll: Poll,
+    /// The configured ports, and then the last one that was opened later.
     listeners: Vec<(mio::net::TcpListener, Port)>,
+    configured: Listener,
+    new_ports: Receiver<u16>,
     resources: Arc<ResourceLimits>,
     dispatcher: ConnectionDispatcher,
     secure: SecurePort,
     stop: Arc<AtomicBool>,
 }
 
-/// Stops the acceptor.
+#[derive(Clone, Debug)]
 pub struct AcceptorHandle {
     stop: Arc<AtomicBool>,
-    waker: Waker,
+    new_ports: Sender<u16>,
+    waker: Arc<Waker>,
 }
 
 impl AcceptorHandle {
+    /// Opens a further plaintext port, on the addresses of the configured one. Other addresses would need other rules of access.
+    pub(crate) fn open(&self, port: u16) {
+        // Both fail only if the acceptor has exited.
+        let _ = (self.new_ports.send(port), self.waker.wake());
+    }
+
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
         // Fails only if the acceptor has exited.
@@ -165,16 +198,57 @@ impl Acceptor {
         secure: SecurePort,
     ) -> std::io::Result<(Acceptor, AcceptorHandle)> {
         let poll = Poll::new()?;
-        let waker = Waker::new(poll.registry(), WAKE)?;
+        let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
         let mut listeners = Vec::new();
-        for (index, (socket, port)) in listener.all().enumerate() {
-            let mut socket = mio::net::TcpListener::from_std(socket.try_clone()?);
-            poll.registry().register(&mut socket, Token(LISTENER + index), Interest::READABLE)?;
-            listeners.push((socket, port));
+        for (socket, port) in listener.all() {
+            listeners.push((register(&poll, socket.try_clone()?)?, port));
         }
-        let stop = Arc::new(AtomicBool::new(false));
-        let acceptor = Acceptor { poll, listeners, resources, dispatcher, secure, stop: stop.clone() };
-        Ok((acceptor, AcceptorHandle { stop, waker }))
+        let (stop, (sender, new_ports)) = (Arc::new(AtomicBool::new(false)), channel());
+        let handle = AcceptorHandle { stop: stop.clone(), new_ports: sender, waker };
+        Ok((
+            Acceptor {
+                poll,
+                listeners,
+                configured: listener,
+                new_ports,
+                resources,
+                dispatcher,
+                secure,
+                stop,
+            },
+            handle,
+        ))
+    }
+
+    /// Replaces the port that was opened last, if any, once this one is open.
+    fn open(&mut self, port: u16) -> Result<(), Box<dyn std::error::Error>> {
+        let (Listener { clients, options, .. }, mut opened) = (&self.configured, Vec::new());
+        let (configured, is_open) = (self.configured.all().count(), |it: SocketAddr| it.port() == port);
+        if clients.is_empty() {
+            return Err("it has no plaintext port".into());
+        }
+        if self.listeners[configured..].iter().any(|(socket, _)| socket.local_addr().is_ok_and(is_open)) {
+            return Ok(());
+        }
+        for address in clients.iter().map(std::net::TcpListener::local_addr) {
+            let address = address?;
+            if !is_open(address) {
+                let address = ListenAddress {
+                    host: Some(address.ip())
+                        .filter(|ip| clients.len() > 1 || !ip.is_unspecified())
+                        .map(|ip| ip.to_string()),
+                    port,
+                };
+                opened.extend(bind(PortUse::Clients, &address, options.backlog, Some(NonZeroU32::MIN))?);
+                tracing::info!(%address, "opened a new client port; the configured one stays open until a restart");
+            }
+        }
+        self.listeners.truncate(configured);
+        for socket in opened {
+            options.apply(&socket)?;
+            self.listeners.push((register(&self.poll, socket)?, Port::Plain));
+        }
+        Ok(())
     }
 
     /// Accepts connections until stopped.
@@ -189,6 +263,9 @@ impl Acceptor {
                 ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
             }
             retry = None;
+            if let Some(Err(error)) = self.new_ports.try_iter().last().map(|port| self.open(port)) {
+                tracing::error!(%error, "cannot open the client port that reconfig has given this server; it takes effect at a restart");
+            }
             for index in 0..self.listeners.len() {
                 if !self.accept_all(index) {
                     retry = Some(BACK_OFF);
@@ -277,7 +354,6 @@ mod tests {
     use ostler_types::time::MonoTime;
 
     use std::collections::BTreeSet;
-    use std::sync::mpsc::Receiver;
 
     use ostler_platform::testing::{Log, TEST_TIMEOUT};
 
@@ -291,6 +367,7 @@ mod tests {
             clients: vec![open("127.0.0.1"), open("127.0.0.2")],
             linearizable: vec![],
             secure: vec![],
+            options: PortOptions::default(),
         };
         assert!(listener.is_local().unwrap());
         listener.clients.push(open("0.0.0.0"));
@@ -379,7 +456,7 @@ mod tests {
     #[test]
     fn accepted_sockets_inherit_the_options_of_their_port() {
         for tcp_keep_alive in [true, false] {
-            let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
+            let mut listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
             listener.limit_buffers(50_000).unwrap();
             for (socket, _) in listener.all() {
                 let _client = std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap();

@@ -26,6 +26,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId};
 use parking_lot::Mutex;
 
+use crate::client_io::acceptor::AcceptorHandle;
 use crate::combiner::{CoreTask, FollowUp, RunBy};
 use crate::core::peer_addresses::PeerAddressBook;
 use crate::core::rejoin::Rejoin;
@@ -111,6 +112,7 @@ pub struct CoreThread {
     peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     membership: MembershipWatch,
     lines: Option<LinesTask>,
+    acceptor: Option<AcceptorHandle>,
     /// The last reason that `log_expansion` has seen.
     expansion: Option<Expansion>,
     status: Arc<Mutex<CoreStatus>>,
@@ -186,6 +188,7 @@ impl CoreThread {
             stats,
             recorder,
             lines: None,
+            acceptor: None,
             expansion: None,
             newest_ms: i64::MAX,
             timer: EntryTimer::default(),
@@ -198,6 +201,11 @@ impl CoreThread {
             quota_log: LogThrottle::default(),
             rejoin,
         }
+    }
+
+    /// Opens the client ports that `reconfig` gives this server.
+    pub fn open_client_ports_with(&mut self, acceptor: AcceptorHandle) {
+        self.acceptor = Some(acceptor);
     }
 
     /// Sets the `server.N` lines that are compared with the membership.
@@ -289,6 +297,12 @@ impl CoreThread {
         match event {
             CoreEvent::Frontend(requests) => self.core.receive(requests, now),
             CoreEvent::Peer(event) => self.peer(event, now),
+            CoreEvent::ServerLines(lines) => {
+                if let Some((_, address_book)) = &self.peers {
+                    address_book.book().lock().edit(lines.clone());
+                    self.membership.set_configured(lines);
+                }
+            }
             CoreEvent::Persisted(number) => {
                 if self.timer.is_following() {
                     self.timer.persisted(&self.stats.replication, number, clock::now_us());
@@ -394,7 +408,7 @@ impl CoreThread {
                 tracing::info!(server = server_id.get(), "peer is down: connection refused");
                 self.resources.faults().set_refusing(server_id, true);
                 if let Some((_, address_book)) = &self.peers {
-                    address_book.peer_exited(server_id);
+                    address_book.book().lock().exited(server_id);
                 }
                 self.core.link_down(NodeId(node_id), true, now);
             }
@@ -496,14 +510,15 @@ impl CoreThread {
 
     fn watch_membership(&mut self, now: MonoTime) {
         let Some((peers, address_book)) = &self.peers else { return };
-        for server in address_book.take_newer() {
+        let newer = address_book.book().lock().take_newer();
+        for server in newer {
             self.core.record_conflict(server, Conflict::NewerMembership, now);
         }
         address_book.observe(&self.status.lock());
-        if self.membership.has_changed(self.state.read().membership()) {
-            address_book.mark_stale();
-        }
         address_book.update_peers(peers);
+        if let Some((lines, accepted)) = self.lines.as_mut().zip(address_book.book().lock().take_accepted()) {
+            lines.store(accepted);
+        }
         let isolation = address_book.isolation();
         if self.resources.faults().set_isolation(isolation)
             && let Some(reason) = isolation
@@ -513,6 +528,12 @@ impl CoreThread {
         self.membership.allow_writes(address_book.may_rewrite_file());
         let state = self.state.read();
         self.membership.observe(state.membership(), state.last_zxid());
+        // Until it serves, the server may be replaying older memberships.
+        if let Some(acceptor) = self.acceptor.as_ref().filter(|_| self.core.is_serving())
+            && let Some(port) = self.membership.take_new_port()
+        {
+            acceptor.open(port);
+        }
     }
 
     fn check_lines(&mut self, now: MonoTime) {
@@ -682,11 +703,6 @@ impl CoreThread {
     }
 
     fn handle_news(&mut self, news: CoreNotice) {
-        if let Some((_, address_book)) = &self.peers
-            && matches!(news, CoreNotice::Nodes(_) | CoreNotice::Installed { .. })
-        {
-            address_book.mark_stale();
-        }
         if let CoreNotice::Installed { index } = &news {
             self.log.budget().snapshot_installed(index.0);
             self.log.wake();

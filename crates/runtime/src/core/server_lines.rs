@@ -5,6 +5,7 @@ use std::thread::JoinHandle;
 
 use ostler_config::ServerConfig;
 use ostler_datadir::recovery;
+use ostler_engine::address_book::AcceptedLines;
 use ostler_engine::{Core, SharedState};
 use ostler_node::{DataError, DataPaths, LinesRecord, LinesSettings, LinesWatch};
 use ostler_platform::log_rate_limit::{self, Line};
@@ -54,6 +55,10 @@ impl LinesTask {
 
     pub(crate) fn admits_prospects(&self) -> bool {
         self.admits_prospects
+    }
+
+    pub(crate) fn store(&mut self, accepted: AcceptedLines) {
+        self.queued.push(LinesRecord::Accepted(accepted));
     }
 
     pub(crate) fn run_if_due(

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use ostler_config::{MembershipFiles, ServerConfig};
-use ostler_tree::{Membership, PendingChange, ServerLines};
+use ostler_tree::{Deployment, Membership, PendingChange, ServerLines, has_address, is_placeholder};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
 
@@ -40,10 +40,13 @@ pub struct MembershipWatch {
     seen: Option<(Zxid, Option<LogIndex>, usize)>,
     /// This server's own line.
     own: Option<OwnLine>,
+    /// A client port that must be opened, until it is taken.
+    new_port: Option<u16>,
+    deployment: Deployment,
     /// The quorum addresses of its configured line, until a reconfig moves it. The files keep them: the membership may have
     /// published ports instead, on which this server could not listen at its next start.
     listens_at: Option<Vec<PeerAddress>>,
-    /// The lines at the start. They replace the address 0.0.0.0 of another member, with which the files would be invalid.
+    /// The lines in the files. They stay for the members whose address is unknown, or is 0.0.0.0.
     configured: ServerLines,
 }
 
@@ -58,8 +61,10 @@ struct OwnLine {
 /// [`PeerAddressBook`](crate::core::peer_addresses::PeerAddressBook).)
 #[derive(Debug, PartialEq, Eq)]
 enum ClientAddressChange {
-    /// The line now differs from the address that the server listens on.
+    /// The line now has another host than the server listens on.
     Changed,
+    /// The line has another port on the same host.
+    NewPort(u16),
     /// The line matches the listening address again.
     Reverted,
 }
@@ -83,6 +88,8 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
         proposed: None,
         seen: None,
         own: None,
+        new_port: None,
+        deployment: Deployment::default(),
         listens_at: config.ensemble.as_ref().map(|ensemble| ensemble.this().addresses.clone()),
         configured: config.ensemble.as_ref().map(|ensemble| ensemble.servers.clone()).unwrap_or_default(),
     };
@@ -96,13 +103,21 @@ impl MembershipWatch {
             return false;
         }
         self.seen = Some(summary(membership));
-        self.log_if_restart_needed(membership);
+        self.follow_own_line(membership);
         self.write(membership, last_zxid);
         true
     }
 
-    pub(crate) fn has_changed(&self, membership: &Membership) -> bool {
+    fn has_changed(&self, membership: &Membership) -> bool {
         self.seen != Some(summary(membership))
+    }
+
+    pub(crate) fn take_new_port(&mut self) -> Option<u16> {
+        self.new_port.take()
+    }
+
+    pub(crate) fn set_configured(&mut self, lines: ServerLines) {
+        self.configured = lines;
     }
 
     /// Suspends or resumes the writing of the files.
@@ -112,45 +127,56 @@ impl MembershipWatch {
         }
     }
 
-    fn log_if_restart_needed(&mut self, membership: &Membership) {
+    fn follow_own_line(&mut self, membership: &Membership) {
         let server = self.server_id;
         let slot = membership.slot_of(server);
         let Some(member) = slot.and_then(|slot| membership.members.get(&slot)) else { return };
-        match self.own_change(&member.spec) {
+        let is_relocated =
+            std::mem::replace(&mut self.deployment, membership.deployment) != membership.deployment;
+        match self.own_change(&member.spec, is_relocated) {
             Some(ClientAddressChange::Changed) => tracing::warn!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
                 "reconfig changed this server's client address: it keeps listening on the old one, and the \
                  new one takes effect when this server is restarted"
             ),
-            Some(ClientAddressChange::Reverted) => tracing::info!(
-                setting = format_args!("server.{server}"),
-                value = %member.spec,
-                "reconfig changed this server's client address back to the one it listens on: no restart is \
-                 needed"
-            ),
+            Some(ClientAddressChange::NewPort(port)) => self.new_port = Some(port),
+            Some(ClientAddressChange::Reverted) => {
+                self.new_port = member.spec.client.as_ref().map(|client| client.port);
+                tracing::info!(
+                    setting = format_args!("server.{server}"),
+                    value = %member.spec,
+                    "reconfig changed this server's client address back to the one it listens on: no restart is \
+                     needed"
+                );
+            }
             None => {}
         }
     }
 
     /// Compares this server's published addresses with the earlier ones. The configuration is not consulted, because a
     /// server's own file may validly contain an address that its peers do not use, such as `0.0.0.0`.
-    fn own_change(&mut self, spec: &ServerSpec) -> Option<ClientAddressChange> {
+    fn own_change(&mut self, spec: &ServerSpec, is_relocated: bool) -> Option<ClientAddressChange> {
         let Some(own) = &mut self.own else {
             self.own = Some(OwnLine { first: spec.clone(), last: spec.clone() });
             return None;
         };
         let last = std::mem::replace(&mut own.last, spec.clone());
-        if last.addresses != spec.addresses {
+        // A relocation stores the address at which the others have reached the configured one.
+        if last.addresses != spec.addresses && !is_relocated && has_address(&last) {
             self.listens_at = None;
+        }
+        if is_relocated || is_placeholder(&last) {
+            own.first.client.clone_from(&spec.client);
+            return None;
         }
         if last.client == spec.client {
             return None;
         }
-        Some(if own.first.client == spec.client {
-            ClientAddressChange::Reverted
-        } else {
-            ClientAddressChange::Changed
+        Some(match own.first.client.as_ref().zip(spec.client.as_ref()) {
+            _ if own.first.client == spec.client => ClientAddressChange::Reverted,
+            Some((first, new)) if first.host == new.host => ClientAddressChange::NewPort(new.port),
+            _ => ClientAddressChange::Changed,
         })
     }
 
@@ -181,10 +207,11 @@ impl MembershipWatch {
             if let Some((own, addresses)) = lines.get_mut(&self.server_id).zip(self.listens_at.as_ref()) {
                 own.addresses.clone_from(addresses);
             }
-            for (server, line) in
-                lines.iter_mut().filter(|(server, line)| **server != self.server_id && line.has_wildcard())
-            {
-                if let Some(configured) = self.configured.get(server) {
+            for (server, line) in &mut lines {
+                let Some(configured) = self.configured.get(server) else { continue };
+                if is_placeholder(line) {
+                    *line = ServerSpec { role: line.role, ..configured.clone() };
+                } else if line.has_wildcard() && *server != self.server_id {
                     line.addresses.clone_from(&configured.addresses);
                 }
             }
@@ -290,6 +317,8 @@ mod tests {
             seen: None,
             may_write: true,
             own: None,
+            new_port: None,
+            deployment: Deployment::default(),
             listens_at: None,
             configured: lines(&[1, 2]),
         };
@@ -367,14 +396,14 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_own_client_address_needs_a_restart() {
+    fn a_new_client_host_needs_a_restart_but_a_new_port_does_not() {
         let (mut watch, _jobs) = watching(0);
-        let mut change = |line: &str| watch.own_change(&ServerSpec::parse(line).unwrap());
+        let mut change = |line: &str| watch.own_change(&ServerSpec::parse(line).unwrap(), false);
         assert_eq!(change("h:1:2;3"), None, "what it is to begin with");
         assert_eq!(change("g:5:9:observer;3"), None, "neither the ports for servers nor the role");
-        assert_eq!(change("h:1:9;4"), Some(ClientAddressChange::Changed));
+        assert_eq!(change("h:1:9;4"), Some(ClientAddressChange::NewPort(4)));
         assert_eq!(change("h:1:2;4"), None, "said once");
-        assert_eq!(change("h:1:2;5"), Some(ClientAddressChange::Changed));
+        assert_eq!(change("h:1:2;h:5"), Some(ClientAddressChange::Changed));
         assert_eq!(change("h:1:2;3"), Some(ClientAddressChange::Reverted));
     }
 
@@ -405,13 +434,13 @@ mod tests {
             ostler_config::parse_with("zoo.cfg", Some(&file), text.as_bytes(), &Default::default(), &myid);
         let (mut watch, writer) = watch(&loaded.unwrap().config, 1.into());
         let mut moved = membership(6, &[1, 2], None);
-        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("h1:1:2;4").unwrap();
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("h1:1:2;h1:4").unwrap();
         watch.observe(&membership(5, &[1, 2], None), Zxid(9));
         watch.observe(&moved, Zxid(9));
         drop(watch);
         writer.unwrap().run();
         let written = std::fs::read_to_string(dir.path().join("zoo.cfg.dynamic.6")).unwrap();
-        assert!(written.contains("server.1=h1:1:2:participant;0.0.0.0:4"), "{written}");
+        assert!(written.contains("server.1=h1:1:2:participant;h1:4"), "{written}");
         assert_eq!(log.count("takes effect when this server is restarted"), 1);
     }
 }

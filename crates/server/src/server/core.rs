@@ -88,6 +88,7 @@ impl Consensus {
                 .after_replay(replayed)
                 .with_random_first_boot(ostler_platform::random::random_id());
         let mut settings = core_settings(config, shared, NodeId(identity.node_id), adopts_all_lines);
+        settings.address_book = channels.peers.as_ref().map(|(_, addresses)| addresses.book().clone());
         if let Some((own, line)) = settings.own_members.get_mut(&server_id(config)).zip(public_line) {
             own.spec.addresses = line.addresses;
         }

@@ -35,7 +35,7 @@ pub(super) struct Addresses {
 
 impl Ports {
     pub(super) fn open(config: &ServerConfig) -> Result<Ports, StartError> {
-        let clients = Listener::bind(&config.listen)?;
+        let mut clients = Listener::bind(&config.listen)?;
         if let Some(bytes) = Sizes::new(config).socket_buffer {
             clients.limit_buffers(bytes)?;
         }

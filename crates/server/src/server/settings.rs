@@ -120,6 +120,7 @@ pub(super) fn core_settings(
 ) -> CoreSettings {
     let tree = &config.tree;
     CoreSettings {
+        address_book: None,
         replicated: Settings {
             skip_acl: tree.skip_acl,
             enforce_quota: tree.enforce_quota,

@@ -133,7 +133,7 @@ impl State {
             return Outcome::Ignored(Ignored::NotAdopted);
         };
         let zxid = self.position.zxid.next();
-        self.membership = adopted;
+        self.membership = Membership { deployment: self.membership.deployment, ..adopted };
         self.put_config(zxid, changes);
         self.commit(zxid);
         Outcome::MembersAdopted { zxid }
@@ -147,7 +147,7 @@ impl State {
             return Outcome::Ignored(Ignored::NotForgotten);
         }
         let zxid = self.position.zxid.next();
-        self.membership = Membership::default();
+        self.membership = Membership { deployment: self.membership.deployment, ..Membership::default() };
         let mut transaction = self.transaction(changes);
         transaction.zxid = zxid;
         transaction.set_config("");

@@ -7,6 +7,7 @@
 
 mod apply;
 mod lines;
+mod relocation;
 mod request;
 mod slots;
 mod steps;
@@ -19,6 +20,7 @@ use ostler_types::{LogIndex, NodeId, ServerId, Slot, WriteId, Zxid};
 
 pub(crate) use apply::voters;
 pub use lines::{LinesDifference, ServerLines};
+pub use relocation::{Deployment, has_address, is_placeholder, placeholder};
 pub use request::ReconfigRequest;
 pub use slots::Slots;
 pub use steps::Step;
@@ -40,6 +42,7 @@ pub struct Membership {
     pub learners: BTreeSet<NodeId>,
     /// The change in progress; at most one at a time.
     pub pending: Option<PendingReconfig>,
+    pub deployment: Deployment,
 }
 
 /// One server of the ensemble.
@@ -126,7 +129,7 @@ impl Membership {
         let members = slots.assign(members, |_| false)?;
         let nodes: BTreeSet<NodeId> = members.values().filter_map(|member| member.node).collect();
         let learners = nodes.difference(&voters).copied().collect();
-        Some(Membership { version, members, slots, voters, learners, pending: None })
+        Some(Membership { version, members, slots, voters, learners, ..Membership::default() })
     }
 
     /// The slot of the member with this node.
@@ -292,10 +295,9 @@ mod tests {
         Membership {
             version: Zxid(0xab),
             members: members.into(),
-            slots: Slots::default(),
             voters: [NodeId(1), NodeId(2)].into(),
             learners: [NodeId(3)].into(),
-            pending: None,
+            ..Membership::default()
         }
     }
 

@@ -9,7 +9,7 @@ use ostler_types::{
 
 use crate::acl::AclId;
 use crate::in_doubt::{InDoubt, WriteOutcome};
-use crate::membership::{Member, Membership, PendingChange, PendingReconfig, Slots};
+use crate::membership::{Deployment, Member, Membership, PendingChange, PendingReconfig, Slots};
 use crate::session::{Lane, NextSecret, Session};
 use crate::settings::Settings;
 use crate::state::{Position, TreeDigest};
@@ -54,7 +54,7 @@ impl Kind {
     pub(super) fn has_version(self, version: u8) -> bool {
         version == VERSION
             || (self == Kind::Settings && version == SETTINGS_WITH_STANDALONE)
-            || (self == Kind::Membership && version == MEMBERSHIP_WITH_SLOTS)
+            || (self == Kind::Membership && (MEMBERSHIP_WITH_SLOTS..=MEMBERSHIP_RELOCATED).contains(&version))
             || (self == Kind::Session && (SESSION_IN_DOUBT..=SESSION_OF_PROGRAM).contains(&version))
     }
 }
@@ -66,6 +66,8 @@ const SETTINGS_WITH_STANDALONE: u8 = 2;
 /// A membership that ends with the slots that differ from their server's id. Written only if there are any, to stay
 /// readable by older releases.
 const MEMBERSHIP_WITH_SLOTS: u8 = 2;
+/// A membership that ends with the slots and the deployment. Written only after a relocation.
+const MEMBERSHIP_RELOCATED: u8 = 3;
 /// Sessions with an in-doubt record.
 const SESSION_IN_DOUBT: u8 = 2;
 /// Sessions that begin with their secret rotation state. Written only during a rotation, to stay readable by older
@@ -174,26 +176,42 @@ pub(super) fn lane(payload: &[u8]) -> Option<(Slot, Lane)> {
 /// Writes nothing for a standalone server, so that older releases can read its snapshots.
 pub(super) fn put_membership(out: &mut Vec<u8>, membership: &Membership) {
     if *membership != Membership::default() {
-        let version = if membership.slots.are_plain() { VERSION } else { MEMBERSHIP_WITH_SLOTS };
-        versioned_record(out, Kind::Membership, version, |out| encode_membership(out, membership));
+        versioned_record(out, Kind::Membership, layout_of(membership), |out| {
+            encode_membership(out, membership)
+        });
+    }
+}
+
+fn layout_of(membership: &Membership) -> u8 {
+    if membership.deployment != Deployment::default() {
+        MEMBERSHIP_RELOCATED
+    } else if membership.slots.are_plain() {
+        VERSION
+    } else {
+        MEMBERSHIP_WITH_SLOTS
     }
 }
 
 /// The payload. The agreement digest is computed from it, so it must not change: another layout is for
 /// snapshots alone.
 pub(crate) fn encode_membership(out: &mut Vec<u8>, membership: &Membership) {
-    let Membership { version, members, slots, voters, learners, pending } = membership;
+    let Membership { version, members, slots, voters, learners, pending, deployment } = membership;
+    let layout = layout_of(membership);
     put_i64(out, version.0);
     put_members(out, members);
     put_nodes(out, voters);
     put_nodes(out, learners);
     put_pending(out, pending.as_ref());
-    if !slots.are_plain() {
+    if layout >= MEMBERSHIP_WITH_SLOTS {
         out.push(slots.given().len() as u8);
         for (slot, id) in slots.given() {
             out.push(slot.0);
             put_i64(out, id.get());
         }
+    }
+    if layout >= MEMBERSHIP_RELOCATED {
+        put_u64(out, deployment.id);
+        put_u64(out, deployment.since.0);
     }
 }
 
@@ -242,8 +260,13 @@ pub(super) fn membership(payload: &[u8], layout: u8) -> Option<Membership> {
                 Some(PendingReconfig { begun, change })
             }
         };
-        let slots = if layout == MEMBERSHIP_WITH_SLOTS { slots(fields)? } else { Slots::default() };
-        let membership = Membership { version, members, slots, voters, learners, pending };
+        let slots = if layout >= MEMBERSHIP_WITH_SLOTS { slots(fields)? } else { Slots::default() };
+        let deployment = if layout >= MEMBERSHIP_RELOCATED {
+            Deployment { id: fields.u64().filter(|&id| id != 0)?, since: LogIndex(fields.u64()?) }
+        } else {
+            Deployment::default()
+        };
+        let membership = Membership { version, members, slots, voters, learners, pending, deployment };
         membership.voters.is_disjoint(&membership.learners).then_some(membership)
     })
 }

@@ -18,7 +18,7 @@ use crate::support::commands::{Auth, List, Op, Step, dump, session_id, take, wor
 use crate::support::stream::{restore, snapshot};
 
 /// Version of the newest golden file: the one that today's code writes.
-const NEWEST: u32 = 7;
+const NEWEST: u32 = 8;
 
 fn golden(version: u32, extension: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/snapshot-v{version}.{extension}"))
@@ -128,6 +128,9 @@ fn every_version_can_be_read() {
 #[test]
 fn the_newest_version_is_what_is_written() {
     let mut state = state_with_everything(JOINING, Some(PROGRAM));
+    // Added in version 8.
+    let (version, lines) = (state.membership().version, state.membership().lines());
+    state.apply(&Command::Relocate { version, deployment: 0x1112_1314_1516_1718, lines }, None);
     let stream = snapshot(&mut state);
     if std::env::var_os("OSTLER_REWRITE").is_some() && !golden(NEWEST, "bin").exists() {
         std::fs::write(golden(NEWEST, "bin"), &stream).unwrap();
@@ -140,8 +143,10 @@ fn the_newest_version_is_what_is_written() {
 /// Older releases can read the snapshots of an ensemble that uses no newer features.
 #[test]
 fn states_without_new_features_use_the_older_format() {
-    for (version, joining) in [(5, "server.3=c:1:2;3"), (6, JOINING)] {
-        let stream = snapshot(&mut state_with_everything(joining, None));
+    for (version, joining, program) in
+        [(5, "server.3=c:1:2;3", None), (6, JOINING, None), (7, JOINING, Some(PROGRAM))]
+    {
+        let stream = snapshot(&mut state_with_everything(joining, program));
         assert!(stream == std::fs::read(golden(version, "bin")).unwrap(), "version {version}");
     }
 }

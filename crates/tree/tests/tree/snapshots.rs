@@ -136,7 +136,8 @@ fn a_zeroed_record_is_corrupt_at_any_chunk_boundary() {
 fn a_record_of_a_newer_version_is_rejected_with_its_offset() {
     for (at, kind, _) in records(STREAM) {
         let version = match kind {
-            SETTINGS | MEMBERSHIP => 3,
+            SETTINGS => 3,
+            MEMBERSHIP => 4,
             SESSION => 5,
             _ => 2,
         };

@@ -26,7 +26,7 @@ fn transcript(edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
     connect(&mut peers);
     let (mut reconfiguration, mut edits) = (Reconfiguration::new(START), EditedLines::default());
     let mut expansion = ExpansionProgress::new(START);
-    assert!(expansion.try_complete());
+    expansion.try_complete();
     (1..=2).for_each(|node| edits.record(NodeId(node), lines(edited), START));
     let mut transcript = Vec::new();
     for now in (0..1_200).map(|check| START + CHECK_INTERVAL_MS * check) {
@@ -34,8 +34,17 @@ fn transcript(edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
         assert!(reconfiguration.take_due(last, now));
         let matched = peers.links_up().map(|(node, _)| (node, last)).collect();
         let (logged, members) = (state.settings(), state.membership());
-        let inputs =
-            Inputs { settings, logged, members, peers: &peers, expansion: &expansion, last, matched, now };
+        let inputs = Inputs {
+            settings,
+            logged,
+            members,
+            peers: &peers,
+            expansion: &expansion,
+            last,
+            matched,
+            nonce: 1,
+            now,
+        };
         for action in reconfiguration.check(&inputs, &mut edits) {
             transcript.push(format!("{} {}", now.since(START).get() / 1_000, apply(&action, &mut state)));
             if matches!(action, Action::TransferTo(_) | Action::TransferToListed(_)) {

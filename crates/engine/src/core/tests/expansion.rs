@@ -209,7 +209,8 @@ fn a_copy_of_the_only_member_takes_the_address_in_its_file() {
     let line = ServerSpec::parse("lab:1:2;3").unwrap();
     let settings = &mut world.core(1).settings;
     settings.replicated.reconfig_enabled = true;
-    settings.own_members.get_mut(&1.into()).unwrap().spec = line.clone();
+    let book = crate::address_book::AddressBook::new(1.into(), [(1.into(), line.clone())].into(), true, None);
+    settings.address_book = Some(Arc::new(book.into()));
     pass(&mut world, Millis(3_000));
     assert_eq!(world.core(1).replica.state().read().membership().lines(), [(1.into(), line)].into());
     assert_eq!(serving(&world), [true]);

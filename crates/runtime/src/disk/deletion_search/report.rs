@@ -128,7 +128,8 @@ impl Shared {
         };
         match (restore, &self.backup) {
             (Restore::Backup(zxid) | Restore::BackupSoon(zxid), Some(backup)) => {
-                let (from, cluster) = (quoted(&store(&backup.to)), files.identity.cluster_id);
+                let cluster = files.identity.backup_id(self.state.read().membership().deployment.id);
+                let from = quoted(&store(&backup.to));
                 let when = if matches!(restore, Restore::Backup(_)) {
                     ""
                 } else {

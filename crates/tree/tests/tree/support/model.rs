@@ -192,6 +192,7 @@ impl Model {
             | Command::FinishReconfig { .. }
             | Command::AbandonReconfig { .. }
             | Command::FollowLines { .. }
+            | Command::Relocate { .. }
             | Command::BeginReplace { .. } => unreachable!("not generated"),
         }
     }
@@ -571,6 +572,7 @@ impl Expected {
             | Outcome::Write(Verdict::Pending)
             | Outcome::MembersAdopted { .. }
             | Outcome::MembersForgotten { .. }
+            | Outcome::Relocated { .. }
             | Outcome::Reconfigured { .. }
             | Outcome::ReconfigBegun
             | Outcome::ReplaceBegun { .. }

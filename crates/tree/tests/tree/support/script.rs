@@ -439,7 +439,7 @@ fn members(words: &Words) -> BTreeMap<ServerId, Member> {
 }
 
 fn show_membership(membership: &Membership) -> Vec<String> {
-    let Membership { version, members, slots: _, voters, learners, pending } = membership;
+    let Membership { version, members, voters, learners, pending, .. } = membership;
     let show = |members: &BTreeMap<Slot, Member>| {
         let show = |(server, member): (&Slot, &Member)| {
             let node = member.node.map_or("-".to_owned(), |node| node.0.to_string());
@@ -516,6 +516,7 @@ fn show_outcome(outcome: &Outcome) -> String {
         Outcome::EndVoid { reason, .. } => format!("void: {reason:?}"),
         Outcome::MembersAdopted { zxid } => format!("{zxid} adopted"),
         Outcome::MembersForgotten { zxid } => format!("{zxid} forgotten"),
+        Outcome::Relocated { zxid } => format!("{zxid} relocated"),
         Outcome::Reconfigured { id: WriteId { generation, sequence, .. }, zxid, result } => {
             let result = result.as_ref().map_or_else(|error| format!("{error:?}"), show_result);
             format!("{zxid} @{generation}.{sequence} {result}")

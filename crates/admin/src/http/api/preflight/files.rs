@@ -7,6 +7,7 @@ use ostler_config::{ServerConfig, read_file};
 use ostler_platform::file_watch::FileWatch;
 use ostler_platform::tls::{Audience, Certificates};
 use ostler_runtime::bootstrap::start_files::StartFiles;
+use ostler_runtime::messages::CoreEvent;
 
 use super::credentials;
 use crate::http::Context;
@@ -90,6 +91,10 @@ impl Files {
         let checked = read.and_then(|loaded| {
             super::host::check_membership(&context.server, &loaded.config).map(|()| loaded.config)
         });
+        if let Ok(ServerConfig { ensemble: Some(ensemble), .. }) = &checked {
+            // The core stops only when the process exits.
+            let _ = context.server.core.send(CoreEvent::ServerLines(ensemble.servers.clone()));
+        }
         self.config_failure = checked.map(|config| self.config = config).err();
         self.config_failure.is_none()
     }

@@ -8,11 +8,14 @@ use std::path::Path;
 use ostler_config::{ListenAddress, MemoryLimit, ServerConfig};
 use ostler_datadir::autocreate;
 use ostler_datadir::recovery::{RecoveryError, directories};
-use ostler_engine::identity::{leads_to, share_address};
+use ostler_engine::address_book::agrees_with;
+use ostler_engine::identity::share_address;
 use ostler_platform::listen::{self, PortUse};
 use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_storage::{RealDisk, stored_identity};
+use ostler_tree::has_address;
 use ostler_types::member::ServerSpec;
+use ostler_types::quorum::Quorum;
 use rustix::fs::Access;
 
 use crate::handle::ServerHandle;
@@ -30,16 +33,21 @@ pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Re
     }
 }
 
-/// Returns the reason why edited server lines would cut this server off. If they do not lead to the members, only they are dialed.
+/// Returns the reason why edited server lines would cut this server off. If they give members other addresses, only they are dialed at
+/// first, and a majority must answer.
 pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Option<String> {
-    let (own, file, members) =
-        (server.recorder.server(), &next.ensemble.as_ref()?.servers, server.state.membership().lines());
-    if *file == server.config.ensemble.as_ref()?.servers || leads_to(own, file, &members) {
+    let (own, file, membership) =
+        (server.recorder.server(), &next.ensemble.as_ref()?.servers, server.state.membership());
+    if *file == server.config.ensemble.as_ref()?.servers || agrees_with(&membership, own, file) {
         return None;
     }
-    let mut voters =
-        members.iter().filter(|&(&id, member)| id != own && member.votes() && !member.has_wildcard());
-    let (id, _) = voters.find(|(id, member)| !file.get(id).is_some_and(|line| reaches(line, member)))?;
+    let members = membership.lines();
+    let voters = || members.iter().filter(|(_, member)| member.votes());
+    let is_reached = |(&id, member): (_, &ServerSpec)| {
+        id == own || file.get(&id).is_some_and(|line| !has_address(member) || reaches(line, member))
+    };
+    let (id, _) =
+        voters().find(|&voter| !is_reached(voter)).filter(|_| !Quorum::holds(voters(), is_reached))?;
     Some(format!(
         "its server lines lack the present address of server {id}; correct them, or restart all servers together if they all move"
     ))

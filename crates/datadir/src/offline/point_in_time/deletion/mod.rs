@@ -170,7 +170,8 @@ pub fn find(
     {
         return Some(search.answer);
     }
-    match backup.map(|backup| Archive::of_cluster(backup, files.identity.cluster_id)).transpose() {
+    let folder = files.identity.backup_id(live.read().membership().deployment.id);
+    match backup.map(|backup| Archive::of_cluster(backup, folder)).transpose() {
         Ok(archive) => search.archive = archive,
         Err(error) => search.gap(format!("The backups cannot be read: {error}.")),
     }

@@ -213,6 +213,7 @@ impl Server {
             replicator.campaign();
         }
         let settings = CoreSettings {
+            address_book: None,
             placement: Default::default(),
             replicated: ostler_tree::Settings { enforce_quota: true, ..Default::default() },
             cleaner: Default::default(),
@@ -358,7 +359,7 @@ impl Ensemble {
                 links.fetch_add(is_up.into(), Ordering::SeqCst);
                 let _ = wake.send(());
             };
-            let address_book = Arc::new(PeerAddressBook::new(config_of(id, &lines)));
+            let address_book = Arc::new(PeerAddressBook::new(config_of(id, &lines), Default::default()));
             let myself = Myself { cluster_id: Some(CLUSTER), ..hello(id, "").from };
             let peers =
                 Peers::start(PeerSettings::default(), vec![listener], myself, address_book.clone(), on_event);

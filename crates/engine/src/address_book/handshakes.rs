@@ -1,0 +1,179 @@
+//! Decides which peers are refused, and which callers are dialed back.
+
+use std::collections::BTreeSet;
+
+use ostler_tree::{ServerLines, State, has_address, is_placeholder};
+use ostler_types::member::ServerSpec;
+use ostler_types::{ServerId, Zxid};
+
+use super::{AddressBook, Announcement, Introduction, QuorumAddress};
+use crate::identity;
+
+/// The reason for refusing a peer of the same cluster. Both sides keep their data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Objection {
+    /// This server is the only voter by its own data, and the peer has a membership that it has never decided.
+    OldCopy,
+    /// The two have copies of the same data, and have committed different entries since.
+    OtherHistory,
+    /// The member has moved away from this address, and the process there has missed that.
+    FormerHost(QuorumAddress),
+}
+
+impl AddressBook {
+    /// Checks a peer of this cluster, or an empty one, whichever side has dialed.
+    ///
+    /// # Errors
+    /// The peer must be refused.
+    pub fn check_peer(&mut self, peer: &Introduction, state: &State) -> Result<(), Objection> {
+        if self.is_outdated_by(peer, state) {
+            // Any other caller may be a copy with a wrong line.
+            let is_evidence = peer.is_listed || !peer.supports_relocation;
+            return Err(if is_evidence { self.yield_to(peer) } else { Objection::OtherHistory });
+        }
+        let (ours, theirs) = (state.membership().deployment, peer.deployment);
+        // This server has applied the entry of the peer's relocation, and has found another.
+        if ours != theirs && ours.since <= theirs.since && theirs.since <= state.applied_index() {
+            self.has_other_history = true;
+            return Err(Objection::OtherHistory);
+        }
+        Ok(())
+    }
+
+    /// Checks the answer of a server of this cluster, before [`check_peer`](Self::check_peer). `address` is `None` if the peer has offered
+    /// the connection.
+    ///
+    /// # Errors
+    /// The peer must be refused.
+    pub fn check_answer(
+        &mut self,
+        peer: &Introduction,
+        address: Option<&QuorumAddress>,
+        state: &State,
+    ) -> Result<(), Objection> {
+        if self.is_outdated_by(peer, state) {
+            return Err(self.yield_to(peer));
+        }
+        address
+            .filter(|it| self.is_former_host(peer, it))
+            .cloned()
+            .map_or(Ok(()), |it| Err(Objection::FormerHost(it)))
+    }
+
+    fn is_outdated_by(&self, peer: &Introduction, state: &State) -> bool {
+        let Some((own, mut claim)) = self.sole_voter.zip(peer.claim) else { return false };
+        // The version of its own relocation must not hide a membership that this server has never decided.
+        if peer.deployment != self.stored.deployment()
+            && self.relocated_from.is_some_and(|it| claim.version > it)
+        {
+            claim.version = Zxid(i64::MAX);
+        }
+        own.is_outdated(state, (peer.server, peer.node), claim)
+    }
+
+    fn yield_to(&mut self, peer: &Introduction) -> Objection {
+        self.newer.insert(peer.server);
+        Objection::OldCopy
+    }
+
+    /// Takes the servers that have shown this server's data to be an old copy. The core must record these conflicts.
+    pub fn take_newer(&mut self) -> BTreeSet<ServerId> {
+        std::mem::take(&mut self.newer)
+    }
+
+    /// Whether this server has refused one that has relocated without it.
+    pub fn has_other_history(&self) -> bool {
+        self.has_other_history
+    }
+
+    /// Records an outbound link. `address` is `None` if the peer has offered the connection.
+    pub fn reached(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
+        let is_offered = address.is_none();
+        if let Some(address) = address.or_else(|| self.targets.get(&peer.server)?.first().cloned()) {
+            self.links.reached(peer, address, is_offered);
+        }
+    }
+
+    /// Records an inbound link from the process that was reached.
+    pub fn called(&mut self, peer: Introduction) {
+        self.links.called(peer);
+    }
+
+    /// Records the end of an outbound link.
+    pub fn lost(&mut self, server: ServerId) {
+        self.links.lost(server);
+    }
+
+    /// Forgets the announcement of a process that has exited. The server announces itself again after a restart.
+    pub fn exited(&mut self, server: ServerId) {
+        self.is_stale |= self.announced.remove(&server).is_some();
+    }
+
+    /// Handles the handshake of a server of this cluster. If this one lags, it may not know the peer or its address, although the peer
+    /// may lead by now. So the announced address may be dialed.
+    pub fn met(&mut self, peer: &Introduction) {
+        let Some(line) = peer.own_line().filter(|line| peer.server != self.own && has_address(line)) else {
+            return;
+        };
+        let addresses = Vec::from_iter(QuorumAddress::all(line));
+        let dialed = self.targets.get(&peer.server);
+        let is_dialed = dialed.is_some_and(|dialed| addresses.iter().all(|it| dialed.contains(it)));
+        if !is_dialed && self.follows(peer, &addresses) {
+            let version = peer.claim.map(|claim| claim.version);
+            self.announced.insert(peer.server, Announcement { addresses, version });
+            self.is_stale = true;
+        }
+    }
+
+    fn follows(&self, peer: &Introduction, addresses: &[QuorumAddress]) -> bool {
+        let is_stranger = self.is_stranger(&peer.lines, self.own);
+        let is_listed = peer.is_listed || !peer.supports_relocation && !is_stranger;
+        if !self.is_trusted() {
+            // An outdated file lacks the members that were added. They share its other addresses, unlike the original of a copy.
+            let is_shared = |(server, line): (&ServerId, &ServerSpec)| {
+                *server != self.own
+                    && self
+                        .file
+                        .get(server)
+                        .is_some_and(|it| has_address(it) && identity::share_address(it, line))
+            };
+            let is_added = !self.file.contains_key(&peer.server)
+                && self.stored.addresses(peer.server).eq(addresses.iter().cloned())
+                && peer.lines.iter().any(is_shared);
+            return is_listed && !is_stranger || is_added;
+        }
+        let (deployment, version) = (self.stored.deployment(), self.stored.version());
+        let is_ahead = (is_listed || !peer.supports_relocation)
+            && peer.deployment == deployment
+            && peer.claim.is_none_or(|claim| claim.version > version);
+        if self.stored.lines_of(peer.server).all(is_placeholder) {
+            return is_ahead
+                || !is_stranger
+                    && (peer.deployment == deployment || peer.deployment.since < deployment.since);
+        }
+        // This server may have missed a change of all ports.
+        let stored = Vec::from_iter(self.stored.addresses(peer.server));
+        is_ahead && (!is_stranger || addresses.iter().all(|it| it.has_host_of(&stored)))
+    }
+
+    /// Whether a peer with these lines belongs to an ensemble that shares only the address of `dialed` with this one.
+    pub fn is_stranger(&self, theirs: &ServerLines, dialed: ServerId) -> bool {
+        let stored = Some(&self.stored.lines).filter(|_| self.is_trusted());
+        // A single line cannot tell another ensemble from the one that has grown out of it.
+        let mut ours = stored.into_iter().chain([&self.file]).filter(|it| it.len() > 1).peekable();
+        ours.peek().is_some() && ours.all(|ours| identity::is_stranger(dialed, theirs.clone(), ours))
+    }
+
+    /// Whether the server that has answered at `address` is what a member has left behind there.
+    fn is_former_host(&self, peer: &Introduction, address: &QuorumAddress) -> bool {
+        let stored = Vec::from_iter(self.stored.addresses(peer.server));
+        let is_older =
+            peer.claim.is_some_and(|it| Zxid::ZERO < it.version && it.version < self.stored.version());
+        self.is_trusted()
+            && (peer.is_trusted || !peer.supports_relocation)
+            && is_older
+            && self.stored.lines.get(&peer.server).is_some_and(has_address)
+            && !address.has_host_of(&stored)
+            && peer.own_line().is_some_and(|line| address.is_in(line))
+    }
+}

@@ -1,0 +1,72 @@
+//! The properties that hold at every step.
+
+use ostler_engine::address_book::QuorumAddress;
+use ostler_tree::ServerLines;
+
+use crate::Outcome;
+use crate::host::Host;
+use crate::world::{World, host_at};
+
+impl World {
+    fn is_foreign(&self, host: usize, name: &str) -> bool {
+        host_at(name).is_some_and(|other| self.hosts[other].site != self.hosts[host].site)
+    }
+
+    /// A server dials another site only if the operator has put that address into its file.
+    pub fn check_dial(&self, host: usize, address: &QuorumAddress) -> Outcome {
+        if self.is_foreign(host, &address.host) && !self.wrong_lines.contains(&(host, address.host.clone())) {
+            return Err(format!("host {host} dials {address} of another site"));
+        }
+        Ok(())
+    }
+
+    pub fn check_link(&self, from: usize, to: usize) -> Outcome {
+        if self.hosts[from].site != self.hosts[to].site {
+            return Err(format!("host {to} reads the frames of host {from} of another site"));
+        }
+        Ok(())
+    }
+
+    pub fn check_addresses(&self, host: usize, verb: &str, lines: &ServerLines) -> Outcome {
+        match lines.values().flat_map(QuorumAddress::all).find(|it| self.is_foreign(host, &it.host)) {
+            Some(address) => Err(format!("host {host} {verb} the address {address} of another site")),
+            None => Ok(()),
+        }
+    }
+
+    /// A server that serves names only its own site, and has applied the same entries as the others.
+    pub fn check_service(&mut self, host: usize) -> Outcome {
+        let Host { site, disk, process, .. } = &mut self.hosts[host];
+        let running = process.as_mut().and_then(|it| it.member.as_mut());
+        let Some(running) = running.filter(|it| it.core.is_serving()) else { return Ok(()) };
+        let (history, entries) = (&mut self.sites[*site].history, &disk.log.as_ref().unwrap().entries);
+        let applied = entries.partition_point(|entry| entry.index <= running.core.applied());
+        if running.compared == applied {
+            return Ok(());
+        }
+        for (at, entry) in entries[..applied].iter().enumerate().skip(running.compared) {
+            match history.get(at) {
+                Some(other) if other != entry => {
+                    return Err(format!("host {host} has lost entry {}", entry.index));
+                }
+                Some(_) => {}
+                None => history.push(entry.clone()),
+            }
+        }
+        running.compared = applied;
+        let members = running.state.read().membership().clone();
+        self.check_addresses(host, "serves", &members.lines())?;
+        self.check_addresses(host, "serves", &members.pending_lines().unwrap_or_default())
+    }
+
+    pub fn check_undisturbed(&self) -> Outcome {
+        for (site, term) in self.sites.iter().filter_map(|site| Some((site, site.term?))) {
+            let is_disturbed =
+                |host: &Host| !host.serves() || host.running().unwrap().core.status().term != term;
+            if let Some(host) = site.members.values().find(|&&host| is_disturbed(&self.hosts[host])) {
+                return Err(format!("host {host} is disturbed, although its site was left alone"));
+            }
+        }
+        Ok(())
+    }
+}

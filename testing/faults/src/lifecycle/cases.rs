@@ -32,6 +32,12 @@ pub const CASES: &[(&str, &str)] = &[
     ("take-over", "install zookeeper; form 1,2,3; settle; take-over"),
     ("export-from-hung-leader", "form 1,2,3; settle; fault leader stalled-disk:for=1s; export"),
     ("copy-in-a-lab", "with reconfig; form 1,2,3; lab 3 copy 3; fault 3 down:for=6s"),
+    (
+        "copy-grows",
+        "with reconfig; with secret-file; form 1,2,3; lab 1,2,3 copy 1,2,3; in-lab members 1,2,4,5; reboot 10; reboot 10; \
+         in-lab move-leader 5; in-lab mistake 4; mistake 1 lab",
+    ),
+    ("copy-of-a-majority", "form 1,2,3; lab 1,2,3 copy 1,3; in-lab members 1,2,3,4; in-lab wipe 1"),
     ("clone", "form 1,2,3; settle; move-leader 1; clone 3; partition 1,3 for 12s"),
     ("restore-on-all", "with reconfig; form 1,2,3; backup; restore 1,2,3; partition 3 for 8s"),
     ("recover-beside", "with reconfig; form 1,2,3; recover 3 beside 1,2; partition 3 for 4s; reboot 3"),

@@ -15,7 +15,9 @@ pub const CONTACT: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone)]
 pub struct Lab {
+    pub members: Members,
     pub hosts: Vec<u8>,
+    pub uses_reconfig: bool,
     /// The values of its `server.N` lines.
     pub places: BTreeMap<u8, String>,
     /// The hosts with data, if the lab was made in a way that may end in a refusal. Otherwise it must serve.
@@ -86,7 +88,7 @@ impl Operator {
             Some(Source::Restore) => true,
             Some(Source::Recover) => on.len() == 1,
             // The servers cannot tell this from new addresses for all hosts.
-            None => *members == self.members && on.len() == members.0.len(),
+            None => *members == self.members && on.len() * 2 > members.voters().len(),
         };
         let mut lab = self.lab_of(members, spare);
         if !must_serve {
@@ -152,13 +154,20 @@ impl Operator {
         self.site.host_mut(id).copy_disk(&data)
     }
 
-    fn lab_of(&self, members: &Members, host_of: impl Fn(u8) -> u8) -> Lab {
+    pub fn lab_of(&self, members: &Members, host_of: impl Fn(u8) -> u8) -> Lab {
         let place = |(&id, &votes): (&u8, &bool)| {
             let host = self.site.host(host_of(id));
             (id, host.place(votes, host.ports.quorum))
         };
         let places = members.0.iter().map(place).collect();
-        Lab { hosts: members.ids().into_iter().map(host_of).collect(), places, may_refuse: Vec::new() }
+        let hosts = members.ids().into_iter().map(host_of).collect();
+        Lab {
+            members: members.clone(),
+            hosts,
+            uses_reconfig: self.uses_reconfig,
+            places,
+            may_refuse: Vec::new(),
+        }
     }
 
     fn start_lab(&mut self, lab: Lab) -> Result<()> {

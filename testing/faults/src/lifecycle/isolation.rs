@@ -8,7 +8,8 @@ use super::check::Check;
 use super::clients::ROOT;
 use super::command::COMMAND_INTERVAL;
 use super::copies::{CONTACT, Lab};
-use super::members::spare;
+use super::host::Host;
+use super::members::{HOSTS, spare};
 use super::operator::Operator;
 use super::settle::names_conflict;
 use super::site::{QUERY_INTERVAL, Site, TIMEOUT};
@@ -19,7 +20,7 @@ use crate::{Result, trees};
 /// A busy machine causes elections too, so only one in each of this many observations is a disturbance.
 const OBSERVATIONS: u32 = 5;
 /// Words with which a copy explains that it does not serve, apart from those of a conflict.
-const REFUSALS: [&str; 2] = ["name other hosts", "is not at the address"];
+const REFUSALS: [&str; 3] = ["name other hosts", "is not at the address", "was copied later"];
 
 impl Operator {
     /// Requires that no fault is active. The lab's clients rest afterwards.
@@ -70,7 +71,7 @@ impl Operator {
     }
 
     /// Requires all these servers to serve before and after an action, under the same leader.
-    fn keep_leader(&mut self, ids: &[u8], action: impl Fn(&mut Operator) -> Result<()>) -> Result<()> {
+    pub fn keep_leader(&mut self, ids: &[u8], action: impl Fn(&mut Operator) -> Result<()>) -> Result<()> {
         for _ in 0..OBSERVATIONS {
             let before = self.await_leadership(ids)?;
             action(self)?;
@@ -115,13 +116,45 @@ impl Operator {
         self.site.ledger.lock().check_lab(&tree)
     }
 
-    /// The lab must neither have dialed another host, nor have its address in a configuration file.
-    fn check_addresses(&self, lab: &Lab) -> Result<()> {
-        let mut dials = self.site.links.iter().flat_map(|links| links.take_dials());
-        if let Some((from, to)) = dials.find(|(from, to)| lab.hosts.contains(from) && !lab.hosts.contains(to))
-        {
-            return Err(Check::Isolation
-                .broken(format!("host {from} has dialed host {to}, which its file does not name")));
+    /// The lab must have dialed no other host, except by this wrong line.
+    pub fn check_dials(&self, allowed: Option<(u8, u8)>) -> Result<()> {
+        let hosts = self.site.ledger.lock().lab_hosts.clone();
+        let mut dials =
+            self.site.links.iter().flat_map(|links| links.take_dials()).filter(|&it| Some(it) != allowed);
+        match dials.find(|(from, to)| hosts.contains(from) && !hosts.contains(to)) {
+            Some((from, to)) => Err(Check::Isolation
+                .broken(format!("host {from} has dialed host {to}, which its file does not name"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the hosts in `/zookeeper/config`, if this host serves it.
+    pub fn published_hosts(&mut self, id: u8) -> Result<Option<Vec<u8>>> {
+        if !self.site.host(id).serves() {
+            return Ok(None);
+        }
+        let address = self.site.host(id).server.address.to_string();
+        let output = self.site.run(&["config", "--server", &address])?;
+        let is_named = |host: &&Host| output.stdout.contains(&format!("={}:", host.server.address.ip()));
+        Ok(output
+            .succeeded
+            .then(|| self.site.all_hosts().filter(is_named).map(|host| host.server.id).collect()))
+    }
+
+    /// The lab must neither have dialed another host, nor have its address in a configuration file. Neither side may publish the other.
+    pub fn check_addresses(&mut self, lab: &Lab) -> Result<()> {
+        self.check_dials(None)?;
+        let hosts = self.site.ledger.lock().lab_hosts.clone();
+        // The address of a dead member may have gone to the lab.
+        let production = self.members.ids().into_iter().filter(|id| !hosts.contains(id));
+        for id in lab.hosts.iter().copied().chain(production) {
+            let is_foreign =
+                |&other: &u8| if hosts.contains(&id) { !hosts.contains(&other) } else { other > HOSTS };
+            if let Some(other) = self.published_hosts(id)?.into_iter().flatten().find(is_foreign) {
+                return Err(
+                    Check::Isolation.broken(format!("host {id} has host {other} in /zookeeper/config"))
+                );
+            }
         }
         for &id in &lab.hosts {
             let config = self.site.host(id).server.config();
@@ -129,7 +162,7 @@ impl Operator {
             if let Some(dynamic) = text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")) {
                 text = file(&config, fs::read_to_string(dynamic))?;
             }
-            let mut others = self.site.all_hosts().filter(|host| !lab.hosts.contains(&host.server.id));
+            let mut others = self.site.all_hosts().filter(|host| !hosts.contains(&host.server.id));
             if others.any(|host| text.contains(&format!("={}:", host.server.address.ip()))) {
                 return Err(
                     Check::Isolation.broken(format!("the file of host {id} was rewritten to:\n{text}"))

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
 use super::credentials::{KEYS, SECRET, TRUST, new_secret};
-use super::members::Members;
+use super::members::{Members, spare};
 use super::operator::Operator;
 use super::site::{Site, TIMEOUT};
 use super::step::{Mistake, Release, Setup};
@@ -91,7 +91,9 @@ impl Operator {
         if !self.members.contains(id) || self.members.voters().len() < 3 {
             return Ok(false);
         }
-        if !self.has_settled || self.site.hosts.iter().any(|host| host.is_damaged && host.is_enabled) {
+        let is_damaged = self.site.hosts.iter().any(|host| host.is_damaged && host.is_enabled);
+        // A majority of files that name the lab would make it a member.
+        if !self.has_settled || is_damaged || mistake == Mistake::Lab {
             self.settle()?;
         }
         // The same mistake in a majority of the files takes effect.
@@ -107,6 +109,9 @@ impl Operator {
             Mistake::Port => places.insert(other, host.place(votes, unused)),
             Mistake::Missing => places.remove(&other),
             Mistake::Extra => places.insert(NO_SERVER, format!("{ip}:{unused}:{}", host.ports.standalone)),
+            Mistake::Lab => {
+                places.insert(other, self.site.host(spare(other)).place(votes, host.ports.quorum))
+            }
         };
         let text = self.ensemble_file(id, &places);
         self.site.host_mut(id).lines = None;

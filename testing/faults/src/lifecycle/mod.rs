@@ -13,6 +13,7 @@ mod defects;
 mod directories;
 mod host;
 mod isolation;
+mod lab;
 mod ledger;
 mod members;
 mod membership;

@@ -192,6 +192,7 @@ impl Operator {
             Step::RollBack(id) => self.roll_back(id),
             Step::Clone { host, is_readdressed } => self.clone_host(host, is_readdressed),
             Step::Lab { ref members, source, ref on } => self.make_lab(members, source, on),
+            Step::InLab(ref step) => self.change_lab(step),
             Step::Move(id) => self.move_host(id),
             Step::Reboot(victim) => self.reboot(victim),
             Step::Reuse(id) => self.reuse(id),

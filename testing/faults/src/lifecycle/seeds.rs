@@ -9,7 +9,7 @@ use super::step::{Change, Damage, Renewal};
 use crate::plans::plan::name;
 
 const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
-/// From this seed on, the first ten of every forty are about files and certificates.
+/// From this seed on, the first ten of every forty are about files and certificates, and the last ten about a copy that lives on.
 const FIRST_MAINTENANCE_SEED: u64 = 200;
 
 pub fn plan(seed: u64) -> Plan {
@@ -17,6 +17,10 @@ pub fn plan(seed: u64) -> Plan {
         Generator { rng: Rng::with_seed(seed), steps: Vec::new(), members: Members::default() };
     // Short plans are more frequent, because they cover more beginnings in the same time.
     let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
+    if seed >= FIRST_MAINTENANCE_SEED && seed % 40 >= 30 {
+        generator.life_of_a_copy(length);
+        return generator.finish();
+    }
     let is_maintenance = seed >= FIRST_MAINTENANCE_SEED && seed % 40 < 10;
     if is_maintenance {
         generator.begin_maintenance();
@@ -35,8 +39,7 @@ pub fn plan(seed: u64) -> Plan {
             generator.episode();
         }
     }
-    generator.steps.truncate(*STEPS.end());
-    generator.steps.join(";").parse().expect("the generator writes valid steps")
+    generator.finish()
 }
 
 struct Generator {
@@ -47,6 +50,11 @@ struct Generator {
 }
 
 impl Generator {
+    fn finish(mut self) -> Plan {
+        self.steps.truncate(*STEPS.end());
+        self.steps.join(";").parse().expect("the generator writes valid steps")
+    }
+
     fn push(&mut self, step: impl Into<String>) {
         self.steps.push(step.into());
     }
@@ -95,6 +103,37 @@ impl Generator {
                 self.push("take-over");
             }
             _ => self.push(form),
+        }
+    }
+
+    /// Copies a majority of the disks, and then changes the copy and its original in turn.
+    fn life_of_a_copy(&mut self, length: usize) {
+        for (setup, in_three) in [("reconfig", 2), ("secret-file", 2)] {
+            if self.rng.u8(..3) < in_three {
+                self.push(format!("with {setup}"));
+            }
+        }
+        let mut lab = Members::of_voters(1..=self.pick([3, 3, 3, 5]));
+        let (mut on, spared) = (self.shuffled(lab.ids()), self.rng.usize(..=lab.tolerance()));
+        on.truncate(on.len() - spared);
+        self.members = lab.clone();
+        self.steps.extend([format!("form {lab}"), format!("lab {lab} copy {}", list(&on))]);
+        while self.steps.len() < length {
+            let (one, other) = (self.pick(lab.voters()), self.pick(self.members.voters()));
+            match self.rng.u8(..12) {
+                0..=2 => {
+                    lab = self.successor_of(&lab);
+                    self.push(format!("in-lab members {lab}"));
+                }
+                3 | 4 => self.push(format!("reboot {}", spare(one))),
+                5..=8 => {
+                    let step = self.pick(["wipe", "move-leader", "mistake", "mistake"]);
+                    self.push(format!("in-lab {step} {one}"));
+                }
+                9 => self.push(format!("mistake {other} lab")),
+                10 => self.push(format!("wipe {other}")),
+                _ => self.change_members(),
+            }
         }
     }
 
@@ -334,7 +373,7 @@ impl Generator {
     }
 
     fn change_members(&mut self) {
-        let next = self.next_members();
+        let next = self.successor_of(&self.members.clone());
         self.maybe_fault();
         if self.rng.u8(..3) == 0 {
             self.push(format!("reconfig {next}"));
@@ -353,13 +392,13 @@ impl Generator {
         self.members = next;
     }
 
-    fn next_members(&mut self) -> Members {
+    fn successor_of(&mut self, before: &Members) -> Members {
         loop {
             let hosts = self.shuffled((1..=HOSTS).collect());
             let (voters, observers) = self.pick([(3, 0), (3, 0), (3, 1), (3, 2), (4, 0), (5, 0), (5, 0)]);
             let members = hosts.into_iter().take(voters + observers).enumerate();
             let next = Members(members.map(|(at, id)| (id, at < voters)).collect());
-            if next != self.members && self.members.can_become(&next) {
+            if next != *before && before.can_become(&next) {
                 return next;
             }
         }
@@ -404,6 +443,6 @@ mod tests {
                 steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
             );
         }
-        assert_eq!(kinds.len(), 42, "{kinds:?}");
+        assert_eq!(kinds.len(), 43, "{kinds:?}");
     }
 }

@@ -85,6 +85,8 @@ pub enum Step {
         source: Option<Source>,
         on: Vec<u8>,
     },
+    /// Changes the second ensemble, if it must serve.
+    InLab(LabStep),
     /// Gives a member's address and id to a new, empty ensemble.
     Reuse(u8),
     /// Checks that the copies do no harm, and removes them.
@@ -101,6 +103,17 @@ pub enum Step {
     Fault(Victim, Condition),
     /// Ends the faults, makes all files agree, and requires the ensemble to serve.
     Settle,
+}
+
+/// Numbers are server ids.
+#[derive(Clone, Debug)]
+pub enum LabStep {
+    /// By `reconfig` or by edits, as the lab's files allow.
+    Members(Members),
+    Wipe(u8),
+    Lead(u8),
+    /// The server runs for a while with the line of a production server.
+    Mistake(u8),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -184,6 +197,8 @@ pub enum Mistake {
     Missing,
     /// A line lists a server that does not exist.
     Extra,
+    /// Another server's line names its spare host, where the lab may run.
+    Lab,
 }
 
 /// A source of the answer that a server can be stopped.
@@ -222,7 +237,14 @@ impl Step {
     }
 
     pub fn needs_spares(&self) -> bool {
-        matches!(self, Step::Clone { .. } | Step::Lab { .. } | Step::Move(_) | Step::Reuse(_))
+        matches!(
+            self,
+            Step::Clone { .. }
+                | Step::Lab { .. }
+                | Step::Move(_)
+                | Step::Reuse(_)
+                | Step::Mistake(_, Mistake::Lab)
+        )
     }
 
     pub fn is_fault(&self) -> bool {
@@ -283,6 +305,10 @@ impl FromStr for Step {
                 let source = (source != "copy").then(|| Source::from_str(source, false)).transpose()?;
                 Step::Lab { members: members.parse()?, source, on: hosts(on)? }
             }
+            ["in-lab", "members", members] => Step::InLab(LabStep::Members(members.parse()?)),
+            ["in-lab", "wipe", id] => Step::InLab(LabStep::Wipe(host(id)?)),
+            ["in-lab", "move-leader", id] => Step::InLab(LabStep::Lead(host(id)?)),
+            ["in-lab", "mistake", id] => Step::InLab(LabStep::Mistake(host(id)?)),
             ["move", id] => Step::Move(host(id)?),
             ["reuse", id] => Step::Reuse(host(id)?),
             ["remove-copies"] => Step::RemoveCopies,
@@ -362,6 +388,10 @@ impl fmt::Display for Step {
             Step::Lab { members, source: Some(source), on } => {
                 write!(f, "lab {members} {} {}", name(source), list(on))
             }
+            Step::InLab(LabStep::Members(members)) => write!(f, "in-lab members {members}"),
+            Step::InLab(LabStep::Wipe(id)) => write!(f, "in-lab wipe {id}"),
+            Step::InLab(LabStep::Lead(id)) => write!(f, "in-lab move-leader {id}"),
+            Step::InLab(LabStep::Mistake(id)) => write!(f, "in-lab mistake {id}"),
             Step::Move(host) => write!(f, "move {host}"),
             Step::Reuse(host) => write!(f, "reuse {host}"),
             Step::RemoveCopies => f.write_str("remove-copies"),

@@ -277,6 +277,18 @@ fn a_client_that_waits_for_a_commit_gets_no_reply_and_keeps_its_session() {
 }
 
 #[test]
+fn a_handshake_that_has_waited_for_a_whole_timeout_ends_as_the_servers_failure() {
+    for (percent, expected) in [(99, None), (100, Some(ConnectionEnd::LeaseOver))] {
+        let (mut frontend, inbox) = frontend();
+        let id = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
+        let now = START + Millis::from(TIMEOUT_MS) * percent / 100;
+        frontend.settings.lease.renew(now);
+        grant(&mut frontend, &inbox, now);
+        assert_eq!(frontend.end_of(id), expected);
+    }
+}
+
+#[test]
 fn no_request_is_taken_a_whole_timeout_after_the_previous_one() {
     for request in [Request::Ping, get("/", false), Request::Delete { path: "/a".into(), version: -1 }] {
         for (percent, expected) in [(99, (1, None)), (100, (0, Some(ConnectionEnd::TimedOut)))] {

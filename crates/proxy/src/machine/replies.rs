@@ -132,7 +132,8 @@ impl Relay {
     fn handle_closing(&mut self, reason: &str, frames: &[u8], now: MonoTime) -> Result<(), CloseReason> {
         let moves = match reason {
             "shutdown" => MoveReason::ServerStopped,
-            "lease_over" | "snapshot_installed" => MoveReason::ServerNotServing,
+            // After `timed_out`, the log decides whether the session has survived.
+            "lease_over" | "snapshot_installed" | "timed_out" => MoveReason::ServerNotServing,
             "moved" if self.is_candidate_attaching() || self.attempts.take_abandoned_handshake(now) => {
                 self.lose_server(MoveReason::ConnectionLost, now);
                 return Ok(());

@@ -425,6 +425,10 @@ impl Frontend {
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
         self.connections.bind_session(id);
+        // The handshake has waited for a whole timeout. The client is not to blame, as it would be for its next request.
+        if self.has_timed_out(id, now) {
+            return self.close(id, ConnectionEnd::LeaseOver);
+        }
         // Requests that the client pipelined after its ConnectRequest can be served now.
         let connection = &self.connections[id];
         if !connection.decoder.buffer().is_empty()

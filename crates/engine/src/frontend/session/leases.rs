@@ -60,7 +60,7 @@ impl Frontend {
     }
 
     #[inline]
-    fn has_timed_out(&self, id: ConnId, now: MonoTime) -> bool {
+    pub(super) fn has_timed_out(&self, id: ConnId, now: MonoTime) -> bool {
         let connection = &self.connections[id];
         let timeout = Millis::from(connection.timeout_ms);
         let deadline = connection.activity.renewed + (timeout - timeout / CLOCK_TOLERANCE);

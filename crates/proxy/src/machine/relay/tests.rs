@@ -193,6 +193,13 @@ fn an_abandoned_handshake_may_displace_the_session_once_and_long_after_its_timeo
 }
 
 #[test]
+fn a_connection_that_has_timed_out_moves() {
+    let mut relay = established(NOW);
+    relay.server_sent(&closing("timed_out"), NOW);
+    assert_eq!((relay.close_reason, relay.wants_server(NOW)), (None, true));
+}
+
+#[test]
 fn a_move_that_runs_out_of_time_ends_with_the_last_refusal() {
     let mut relay = established(NOW);
     relay.server_closed(NOW);

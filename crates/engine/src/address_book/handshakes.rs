@@ -52,7 +52,13 @@ impl AddressBook {
         state: &State,
     ) -> Result<(), Objection> {
         if self.is_outdated_by(peer, state) {
-            return Err(self.yield_to(peer));
+            // A wrong line may have led to a copy, which has relocated and has its own host for this server's id.
+            let is_elsewhere =
+                |it: &ServerSpec| has_address(it) && !identity::share_address(it, &self.file[&self.own]);
+            let is_copy = peer.deployment != self.stored.deployment()
+                && has_address(&self.file[&self.own])
+                && peer.lines.get(&self.own).is_some_and(is_elsewhere);
+            return Err(if is_copy { Objection::OtherHistory } else { self.yield_to(peer) });
         }
         address
             .filter(|it| self.is_former_host(peer, it))
@@ -147,8 +153,12 @@ impl AddressBook {
             && peer.deployment == deployment
             && peer.claim.is_none_or(|claim| claim.version > version);
         if self.stored.lines_of(peer.server).all(is_placeholder) {
+            // With a single line, this server cannot recognise a stranger.
+            let is_known =
+                self.stored.lines.len() > 1 || self.stored.membership.learners.contains(&peer.node);
             return is_ahead
-                || !is_stranger
+                || is_known
+                    && !is_stranger
                     && (peer.deployment == deployment || peer.deployment.since < deployment.since);
         }
         // This server may have missed a change of all ports.

@@ -276,3 +276,15 @@ fn without_reconfig_a_member_moves_if_its_own_file_and_the_leaders_say_so() {
         assert_eq!(book.completed_lines(), expected);
     }
 }
+
+#[test]
+fn an_only_member_neither_dials_a_copy_back_nor_yields_to_one() {
+    let state = state("a");
+    let mut book = book("a", "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
+    book.met(&peer(2, "a y z"));
+    assert_eq!(targets(&mut book), "");
+    let copy =
+        Introduction { deployment: Deployment { id: 9, since: LogIndex(5) }, ..later(peer(2, "x y z")) };
+    assert_eq!(book.check_answer(&copy, Some(&at("y")), &state), Err(Objection::OtherHistory));
+    assert_eq!(book.take_newer(), [].into());
+}

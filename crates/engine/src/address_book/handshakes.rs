@@ -149,13 +149,14 @@ impl AddressBook {
             return is_listed && !is_stranger || is_added;
         }
         let (deployment, version) = (self.stored.deployment(), self.stored.version());
+        // With a single line, this server cannot recognise a stranger.
+        let has_others = self.stored.lines.len() > 1;
+        let has_missed_relocation = peer.deployment.since > deployment.since && has_others && !is_stranger;
         let is_ahead = (is_listed || !peer.supports_relocation)
-            && peer.deployment == deployment
+            && (peer.deployment == deployment || has_missed_relocation)
             && peer.claim.is_none_or(|claim| claim.version > version);
         if self.stored.lines_of(peer.server).all(is_placeholder) {
-            // With a single line, this server cannot recognise a stranger.
-            let is_known =
-                self.stored.lines.len() > 1 || self.stored.membership.learners.contains(&peer.node);
+            let is_known = has_others || self.stored.membership.learners.contains(&peer.node);
             return is_ahead
                 || is_known
                     && !is_stranger

@@ -191,8 +191,12 @@ fn a_caller_is_dialed_until_it_exits_or_is_removed() {
     book.observe(state("a b c").membership());
     book.met(&later(peer(3, "a y z")));
     assert_eq!(targets(&mut book), "b c", "a stranger moves no member");
-    book.met(&later(peer(3, "a b z")));
-    assert_eq!(targets(&mut book), "b c,z");
+    for deployment in [Deployment::default(), Deployment { id: 9, since: LogIndex(5) }] {
+        book.exited(3.into());
+        assert_eq!(targets(&mut book), "b c");
+        book.met(&Introduction { deployment, ..later(peer(3, "a b z")) });
+        assert_eq!(targets(&mut book), "b c,z");
+    }
     book.observe(state("a b").membership());
     assert_eq!(targets(&mut book), "b");
 }

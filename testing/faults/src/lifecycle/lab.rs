@@ -19,6 +19,7 @@ impl Operator {
         let is_member = |id| lab.members.contains(id) && lab.members.tolerance() > 0;
         self.site.await_end_of_faults()?;
         self.require_service(&lab.hosts, Check::Procedure)?;
+        self.check_addresses(&lab)?;
         match *step {
             LabStep::Members(ref members) if members.0.len() > 1 && lab.members.can_become(members) => {
                 self.change_lab_members(&lab, members)?;
@@ -81,7 +82,6 @@ impl Operator {
         else {
             return Ok(());
         };
-        self.check_addresses(lab)?;
         let mut places = lab.places.clone();
         places.insert(other, line);
         self.keep_leader(&self.members.ids(), |operator| {

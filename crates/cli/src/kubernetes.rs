@@ -101,7 +101,7 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
                 let mut ordinals: BTreeSet<i64> = pods.collect();
                 ordinals.insert(args.pod.ordinal);
                 let pods = ordinals.into_iter().map(|ordinal| args.pod.sibling(ordinal));
-                let line = |pod: Pod| format!("server.{}={pod}.{}{ports}\n", pod.server(), args.service);
+                let line = |pod: Pod| format!("{}{ports}\n", line_without_ports(&pod, &args.service));
                 let lines: String = pods.map(line).collect();
                 if let Some(Err(error)) = keep.as_deref().map(|file| replace(file, &lines)) {
                     log(&format!("cannot cache the server list for the next start: {error}"));
@@ -125,8 +125,12 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
 
 /// Whether the lines have this pod. A volume that was copied from another release has the lines of that one.
 fn lists(lines: &str, pod: &Pod, service: &str) -> bool {
-    let start = format!("server.{}={pod}.{service}:", pod.server());
+    let start = line_without_ports(pod, service) + ":";
     lines.lines().any(|line| line.starts_with(&start))
+}
+
+fn line_without_ports(pod: &Pod, service: &str) -> String {
+    format!("server.{}={pod}.{service}", pod.server())
 }
 
 /// Replaces a file atomically.

@@ -5,18 +5,13 @@ use std::fs;
 
 use ostler_types::{CreateMode, open_acl};
 
+use crate::copies::start_with;
 use crate::ensemble::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
 const NO_RECONFIG: &str = "reconfigEnabled=false";
 const SERVING: [&str; 3] = ["leader", "follower", "observer"];
 const DIFFER: &str = "Warning: the server.N lines differ from the membership";
-
-fn start_with(ensemble: &mut Ensemble, id: u8, members: &[u8], settings: &str) {
-    let members: Vec<_> = members.iter().map(|&id| (id, "participant")).collect();
-    ensemble.configure(id, &members, settings);
-    ensemble.start(id);
-}
 
 fn restart_with(ensemble: &mut Ensemble, id: u8, members: &[u8]) {
     ensemble.stop(id);

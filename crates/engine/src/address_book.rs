@@ -31,7 +31,7 @@ pub use self::introduction::{Introduction, QuorumAddress};
 use self::links::Links;
 pub(crate) use self::relocation::Verdict;
 use self::stored::Stored;
-use crate::identity::{SoleVoter, share_address};
+use crate::identity::{Conflicts, SoleVoter, share_address};
 
 /// The core and the transport share the book. Lock the state first.
 pub type SharedAddressBook = Arc<Mutex<AddressBook>>;
@@ -77,9 +77,8 @@ pub struct AddressBook {
     targets: Targets,
     is_stale: bool,
     sole_voter: Option<SoleVoter>,
-    /// The version of the membership before the last relocation that this process has applied.
-    relocated_from: Option<Zxid>,
-    newer: BTreeSet<ServerId>,
+    /// The conflicts that the core has not taken yet.
+    conflicts: Conflicts,
     has_other_history: bool,
 }
 
@@ -107,8 +106,7 @@ impl AddressBook {
             targets: Targets::new(),
             is_stale: true,
             sole_voter: None,
-            relocated_from: None,
-            newer: BTreeSet::new(),
+            conflicts: Conflicts::new(),
             has_other_history: false,
         }
     }
@@ -129,9 +127,6 @@ impl AddressBook {
             return;
         }
         let before = std::mem::replace(&mut self.stored, Stored::of(membership));
-        if before.deployment() != self.stored.deployment() && !before.lines.is_empty() {
-            self.relocated_from = Some(before.version());
-        }
         // A removed server is no longer dialed. It learns of its removal when it calls again.
         self.announced.retain(|&server, _| !before.has(server) || self.stored.has(server));
         self.is_stale = true;

@@ -10,7 +10,7 @@
 //! | elections | `role`, `failover`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `findings` |
-//! | members | `reconfiguration`, `edited_lines`, `expansion`, `relocation`, `feature_level` |
+//! | members | `reconfiguration`, `pending_change`, `edited_lines`, `expansion`, `relocation`, `feature_level` |
 //! | monitoring, and the input of `placement` | `service`, `disk_lags`, `log_syncs` |
 
 mod agreement;
@@ -31,6 +31,7 @@ mod forwarder;
 mod leak_check;
 mod log_syncs;
 mod peers;
+mod pending_change;
 mod placement;
 mod proposer;
 mod reconfiguration;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use ostler_tree::{Membership, ServerLines, State, has_address};
-use ostler_types::member::{PeerAddress, ServerSpec};
+use ostler_tree::{Deployment, Membership, ServerLines, State, has_address};
+use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId, Zxid};
 
 /// The remedy for a server whose data is not wanted.
@@ -44,10 +44,11 @@ pub type Conflicts = BTreeMap<ServerId, Conflict>;
 
 /// Whether two lines have a quorum address in common.
 pub fn share_address(a: &ServerSpec, b: &ServerSpec) -> bool {
-    let is_same = |a: &PeerAddress, b: &PeerAddress| {
-        a.quorum_port == b.quorum_port && a.host.eq_ignore_ascii_case(&b.host)
-    };
-    a.addresses.iter().any(|a| b.addresses.iter().any(|b| is_same(a, b)))
+    a.addresses.iter().any(|it| has_quorum_address(b, &it.host, it.quorum_port))
+}
+
+pub(crate) fn has_quorum_address(line: &ServerSpec, host: &str, port: u16) -> bool {
+    line.addresses.iter().any(|it| it.quorum_port == port && it.host.eq_ignore_ascii_case(host))
 }
 
 /// Row 2: whether a peer with the lines `theirs` belongs to an ensemble that shares only the address of `dialed` with this one.
@@ -56,6 +57,11 @@ pub fn is_stranger(dialed: ServerId, mut theirs: ServerLines, ours: &ServerLines
     let (same, moved) = compare(&theirs, ours);
     // A new server may list only itself and one member.
     same.is_empty() && (!moved.is_empty() || theirs.len() > 1)
+}
+
+/// Whether two lists have an address in common, other than that of `dialed`.
+pub fn shares_another(dialed: ServerId, a: &ServerLines, b: &ServerLines) -> bool {
+    compare(a, b).0.iter().any(|&server| server != dialed)
 }
 
 /// Row 4: whether to read the messages of a process as those of the server that it claims to be.
@@ -73,7 +79,9 @@ pub struct SoleVoter {
 
 impl SoleVoter {
     pub fn new(node: NodeId, state: &State) -> SoleVoter {
-        SoleVoter { node, alone_at: (state.membership().members.len() <= 1).then(|| version_of(state)) }
+        let members = state.membership();
+        let version = members.relocated_from.unwrap_or_else(|| version_of(state));
+        SoleVoter { node, alone_at: (members.members.len() <= 1).then_some(version) }
     }
 
     /// Row 6: whether the claim of the node `peer` shows that this server's data is an old copy.
@@ -81,9 +89,11 @@ impl SoleVoter {
         &self,
         state: &State,
         (server, peer): (ServerId, NodeId),
-        claim: MembershipClaim,
+        (claim, deployment): (MembershipClaim, Deployment),
     ) -> bool {
         let members = state.membership();
+        // The version of a relocation must not hide a voter's membership. A learner may have the version of an earlier relocation.
+        let before = members.relocated_from.filter(|_| claim.is_voter && deployment != members.deployment);
         // An old copy that adopts its lines again can pass the version that the original got for the same step.
         let is_expanding =
             members.members.len() > 1 && members.pending.is_none() && members.voters_short_of_majority() > 0;
@@ -91,7 +101,7 @@ impl SoleVoter {
         let has_joined_since = claim.is_voter && self.alone_at.is_none_or(|version| claim.version > version);
         members.voters.iter().all(|&voter| voter == self.node)
             && !members.learners.contains(&peer)
-            && (claim.version > version_of(state)
+            && (claim.version > before.unwrap_or_else(|| version_of(state))
                 || has_joined_since && is_expanding && members.lines().contains_key(&server))
     }
 }
@@ -154,8 +164,10 @@ mod tests {
             let members = state.membership();
             let claims = [-1, 0, 1]
                 .map(|by| MembershipClaim { version: Zxid(members.version.0 + by), is_voter: true });
-            let judge =
-                |own: SoleVoter| claims.map(|claim| own.is_outdated(&state, (3.into(), NodeId(3)), claim));
+            let judge = |own: SoleVoter| {
+                claims
+                    .map(|claim| own.is_outdated(&state, (3.into(), NodeId(3)), (claim, members.deployment)))
+            };
             assert_eq!(judge(SoleVoter::new(NodeId(1), &state)), expected, "{hosts}");
             assert!(!judge(SoleVoter { node: NodeId(1), alone_at: Some(claims[0].version) })[0], "{hosts}");
         }

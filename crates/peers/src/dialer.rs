@@ -204,7 +204,12 @@ impl Dialer {
         let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if unborn || connection.hello.from.cluster_id.is_none() {
             self.log_success(connection.route);
-            let OutboundConnection { hello, standing, .. } = connection;
+            let OutboundConnection { hello, standing, name, .. } = connection;
+            if hello.from.cluster_id.is_none() {
+                self.shared.membership.reached(&hello, name.as_ref());
+                // The linked process has gone, and its successor may be wanted at another address.
+                self.known_good = None;
+            }
             // The address may have gone to another ensemble. If the peer's file does lead here, it dials this server.
             let is_trusted = is_trusted && !self.shared.membership.is_stranger(&hello, self.server_id);
             self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });

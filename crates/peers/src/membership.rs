@@ -44,7 +44,8 @@ pub trait KnownServers: Send + Sync {
     /// Called when a trusted server of this cluster has completed the handshake.
     fn met(&self, _hello: &Hello) {}
 
-    /// Called when an outbound link is established, and when its process is found at another address.
+    /// Called when an outbound link is established, when its process is found at another address, and when an uninitialized server
+    /// answers.
     fn reached(&self, _hello: &Hello, _address: Option<&PeerAddress>) {}
 
     /// Called when an outbound link has ended.

@@ -1,13 +1,11 @@
 //! Decides which peers are refused, and which callers are dialed back.
 
-use std::collections::BTreeSet;
-
-use ostler_tree::{ServerLines, State, has_address, is_placeholder};
+use ostler_tree::{ServerLines, State, has_address};
 use ostler_types::member::ServerSpec;
 use ostler_types::{ServerId, Zxid};
 
 use super::{AddressBook, Announcement, Introduction, QuorumAddress};
-use crate::identity;
+use crate::identity::{self, Conflict, Conflicts};
 
 /// The reason for refusing a peer of the same cluster. Both sides keep their data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +27,11 @@ impl AddressBook {
         if self.is_outdated_by(peer, state) {
             // Any other caller may be a copy with a wrong line.
             let is_evidence = peer.is_listed || !peer.supports_relocation;
-            return Err(if is_evidence { self.yield_to(peer) } else { Objection::OtherHistory });
+            return Err(if is_evidence {
+                self.yield_to(peer, Conflict::NewerMembership)
+            } else {
+                Objection::OtherHistory
+            });
         }
         let (ours, theirs) = (state.membership().deployment, peer.deployment);
         // This server has applied the entry of the peer's relocation, and has found another.
@@ -52,13 +54,7 @@ impl AddressBook {
         state: &State,
     ) -> Result<(), Objection> {
         if self.is_outdated_by(peer, state) {
-            // A wrong line may have led to a copy, which has relocated and has its own host for this server's id.
-            let is_elsewhere =
-                |it: &ServerSpec| has_address(it) && !identity::share_address(it, &self.file[&self.own]);
-            let is_copy = peer.deployment != self.stored.deployment()
-                && has_address(&self.file[&self.own])
-                && peer.lines.get(&self.own).is_some_and(is_elsewhere);
-            return Err(if is_copy { Objection::OtherHistory } else { self.yield_to(peer) });
+            return Err(self.yield_to(peer, self.conflict_with(peer)));
         }
         address
             .filter(|it| self.is_former_host(peer, it))
@@ -67,24 +63,38 @@ impl AddressBook {
     }
 
     fn is_outdated_by(&self, peer: &Introduction, state: &State) -> bool {
-        let Some((own, mut claim)) = self.sole_voter.zip(peer.claim) else { return false };
-        // The version of its own relocation must not hide a membership that this server has never decided.
-        if peer.deployment != self.stored.deployment()
-            && self.relocated_from.is_some_and(|it| claim.version > it)
-        {
-            claim.version = Zxid(i64::MAX);
+        let Some((own, claim)) = self.sole_voter.zip(peer.claim) else { return false };
+        own.is_outdated(state, (peer.server, peer.node), (claim, peer.deployment))
+    }
+
+    /// Judges a server that has answered this only voter with a later membership. Unless both are in one deployment, a wrong line
+    /// may have led there, and its correction must end the conflict.
+    fn conflict_with(&self, peer: &Introduction) -> Conflict {
+        let is_own =
+            |line: &ServerSpec| has_address(line) && identity::share_address(line, &self.file[&self.own]);
+        let is_together = self.is_trusted() && peer.deployment == self.stored.deployment()
+            || peer.lines.get(&self.own).is_some_and(is_own);
+        // The core knows only the lines with which it has started.
+        let is_voter = self.is_unedited && self.file.get(&peer.server).is_some_and(ServerSpec::votes);
+        if !is_together && identity::yields_to(Conflict::OtherCluster, &self.stored.membership, is_voter) {
+            Conflict::OtherCluster
+        } else {
+            Conflict::NewerMembership
         }
-        own.is_outdated(state, (peer.server, peer.node), claim)
     }
 
-    fn yield_to(&mut self, peer: &Introduction) -> Objection {
-        self.newer.insert(peer.server);
-        Objection::OldCopy
+    fn yield_to(&mut self, peer: &Introduction, conflict: Conflict) -> Objection {
+        if conflict == Conflict::NewerMembership {
+            self.conflicts.insert(peer.server, conflict);
+            return Objection::OldCopy;
+        }
+        self.conflicts.entry(peer.server).or_insert(conflict);
+        Objection::OtherHistory
     }
 
-    /// Takes the servers that have shown this server's data to be an old copy. The core must record these conflicts.
-    pub fn take_newer(&mut self) -> BTreeSet<ServerId> {
-        std::mem::take(&mut self.newer)
+    /// Takes the conflicts that the handshakes have shown. The core must record them.
+    pub fn take_conflicts(&mut self) -> Conflicts {
+        std::mem::take(&mut self.conflicts)
     }
 
     /// Whether this server has refused one that has relocated without it.
@@ -98,6 +108,11 @@ impl AddressBook {
         if let Some(address) = address.or_else(|| self.targets.get(&peer.server)?.first().cloned()) {
             self.links.reached(peer, address, is_offered);
         }
+    }
+
+    /// Records the answer of an empty server, like [`reached`](Self::reached).
+    pub fn reached_empty(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
+        self.links.reached_empty(peer, address);
     }
 
     /// Records an inbound link from the process that was reached.
@@ -131,40 +146,27 @@ impl AddressBook {
         }
     }
 
+    /// A caller's own address is dialed if the caller knows more than this server, or if there is no other. The caller must belong to
+    /// this ensemble.
     fn follows(&self, peer: &Introduction, addresses: &[QuorumAddress]) -> bool {
+        let (is_trusted, deployment) = (self.is_trusted(), self.stored.deployment());
         let is_stranger = self.is_stranger(&peer.lines, self.own);
-        let is_listed = peer.is_listed || !peer.supports_relocation && !is_stranger;
-        if !self.is_trusted() {
-            // An outdated file lacks the members that were added. They share its other addresses, unlike the original of a copy.
-            let is_shared = |(server, line): (&ServerId, &ServerSpec)| {
-                *server != self.own
-                    && self
-                        .file
-                        .get(server)
-                        .is_some_and(|it| has_address(it) && identity::share_address(it, line))
-            };
-            let is_added = !self.file.contains_key(&peer.server)
-                && self.stored.addresses(peer.server).eq(addresses.iter().cloned())
-                && peer.lines.iter().any(is_shared);
-            return is_listed && !is_stranger || is_added;
-        }
-        let (deployment, version) = (self.stored.deployment(), self.stored.version());
-        // With a single line, this server cannot recognise a stranger.
-        let has_others = self.stored.lines.len() > 1;
-        let has_missed_relocation = peer.deployment.since > deployment.since && has_others && !is_stranger;
-        let is_ahead = (is_listed || !peer.supports_relocation)
-            && (peer.deployment == deployment || has_missed_relocation)
-            && peer.claim.is_none_or(|claim| claim.version > version);
-        if self.stored.lines_of(peer.server).all(is_placeholder) {
-            let is_known = has_others || self.stored.membership.learners.contains(&peer.node);
-            return is_ahead
-                || is_known
-                    && !is_stranger
-                    && (peer.deployment == deployment || peer.deployment.since < deployment.since);
-        }
-        // This server may have missed a change of all ports.
         let stored = Vec::from_iter(self.stored.addresses(peer.server));
-        is_ahead && (!is_stranger || addresses.iter().all(|it| it.has_host_of(&stored)))
+        let is_later = !is_trusted || peer.claim.is_none_or(|claim| claim.version > self.stored.version());
+        if is_later && (peer.is_listed || !peer.supports_relocation) {
+            // Within a deployment, this server may have missed a change of all other members, or of all ports.
+            let has_stayed = stored.is_empty() || addresses.iter().all(|it| it.has_host_of(&stored));
+            return !is_stranger || is_trusted && peer.deployment == deployment && has_stayed;
+        }
+        if !is_trusted {
+            // An outdated file lacks the members that were added. They share its other addresses, unlike the original of a copy.
+            return !self.file.contains_key(&peer.server)
+                && identity::shares_another(self.own, &peer.lines, &self.file);
+        }
+        // With a single line, this server cannot recognise a stranger.
+        let is_known = self.stored.lines.len() > 1 || self.stored.membership.learners.contains(&peer.node);
+        let has_left = peer.deployment != deployment && peer.deployment.since >= deployment.since;
+        stored.is_empty() && is_known && !is_stranger && !has_left
     }
 
     /// Whether a peer with these lines belongs to an ensemble that shares only the address of `dialed` with this one.

@@ -6,7 +6,7 @@ use ostler_tree::{Deployment, ServerLines};
 use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{NodeId, ServerId};
 
-use crate::identity::MembershipClaim;
+use crate::identity::{MembershipClaim, has_quorum_address};
 
 /// A quorum address as configured.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,9 +29,7 @@ impl QuorumAddress {
     }
 
     pub(super) fn is_in(&self, line: &ServerSpec) -> bool {
-        line.addresses
-            .iter()
-            .any(|it| it.quorum_port == self.port && it.host.eq_ignore_ascii_case(&self.host))
+        has_quorum_address(line, &self.host, self.port)
     }
 
     pub(super) fn has_host_of(&self, others: &[QuorumAddress]) -> bool {

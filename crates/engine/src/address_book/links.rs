@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ostler_types::ServerId;
+use ostler_types::{NodeId, ServerId};
 
 use super::introduction::{Introduction, QuorumAddress};
 
@@ -11,6 +11,8 @@ pub(super) struct Links {
     outbound: BTreeMap<ServerId, Outbound>,
     /// The last process of each server that has had an inbound link.
     inbound: BTreeMap<ServerId, Introduction>,
+    /// The last empty server that has answered for each id, with its address unless it has offered the connection.
+    empty: BTreeMap<ServerId, (NodeId, Option<QuorumAddress>)>,
 }
 
 #[derive(Debug)]
@@ -24,6 +26,14 @@ struct Outbound {
 impl Links {
     pub(super) fn reached(&mut self, peer: &Introduction, address: QuorumAddress, is_offered: bool) {
         self.outbound.insert(peer.server, Outbound { incarnation: peer.incarnation, address, is_offered });
+    }
+
+    pub(super) fn reached_empty(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
+        self.empty.insert(peer.server, (peer.node, address));
+    }
+
+    pub(super) fn empty(&self, server: ServerId) -> Option<&(NodeId, Option<QuorumAddress>)> {
+        self.empty.get(&server)
     }
 
     pub(super) fn called(&mut self, peer: Introduction) {

@@ -1,14 +1,14 @@
 //! Finds the lines that a leader must store, from the addresses of its links.
 
 use ostler_tree::{ServerLines, has_address, placeholder};
-use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
 use ostler_types::quorum::Quorum;
+use ostler_types::{NodeId, ServerId};
 
 use super::{AddressBook, QuorumAddress};
 use crate::identity::share_address;
 
-/// What a new leader must do before it serves.
+/// The next step of a new leader that does not serve yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Serve,
@@ -101,13 +101,21 @@ impl AddressBook {
         self.follows_edits && self.links.outbound(server).is_some_and(is_new)
     }
 
-    /// Whether the process that has answered for a server must not become its node. One that does not call back may belong to another
-    /// deployment. A removed server may still run at the former address of one that is being added.
-    pub(crate) fn is_unconfirmed(&self, server: ServerId) -> bool {
-        let Some(address) = self.links.outbound(server) else { return false };
-        let added = self.stored.lines_of(server).next().filter(|_| !self.stored.lines.contains_key(&server));
-        self.links.caller(server).is_none()
-            || added.is_some_and(|line| has_address(line) && !address.is_in(line))
+    /// Whether a node may become that of a server. One that does not call back may belong to another deployment. A server that is being
+    /// added must have answered at its new address, because others with its id may call: a removed one, or one with a wrong line.
+    pub(crate) fn confirms(&self, server: ServerId, node: NodeId) -> bool {
+        // Without trust, the new address is not dialed.
+        let added = self.stored.lines_of(server).next().filter(|_| self.is_trusted());
+        let added = added.filter(|line| has_address(line) && !self.stored.lines.contains_key(&server));
+        let (found, address) = match (self.links.caller(server), self.links.outbound(server)) {
+            (Some(caller), address) => (caller.node, address),
+            (None, Some(_)) => return false,
+            (None, None) => match self.links.empty(server).filter(|_| added.is_some()) {
+                Some((node, address)) => (*node, address.as_ref()),
+                None => return added.is_none(),
+            },
+        };
+        found == node && added.zip(address).is_none_or(|(line, address)| address.is_in(line))
     }
 
     /// Returns a line with the address at which a link has reached this server, or the other one.

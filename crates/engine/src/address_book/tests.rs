@@ -1,10 +1,10 @@
-use ostler_tree::{Deployment, Member, State, placeholder};
+use ostler_tree::{Command, Deployment, Member, State, placeholder};
 use ostler_types::member::{Role, ServerSpec};
 use ostler_types::{NodeId, Term};
 
 use super::targets::MAX_ADDRESSES;
 use super::*;
-use crate::identity::MembershipClaim;
+use crate::identity::{Conflict, MembershipClaim};
 
 /// One host, with or without a port, for each server from 1 on. `-` is no line, and `?` a placeholder.
 fn lines(hosts: &str) -> ServerLines {
@@ -86,8 +86,10 @@ fn without_trust_only_the_file_is_dialed_and_nothing_is_written_or_opened() {
     assert_eq!(targets(&mut copy), "y");
     assert!(copy.is_isolated() && !copy.may_rewrite_file() && copy.own_lines().is_empty());
     // The original has a wrong line.
-    copy.met(&peer(3, "x b c"));
-    assert_eq!(targets(&mut copy), "y");
+    for file in ["x b c", "x - c"] {
+        copy.met(&peer(3, file));
+        assert_eq!(targets(&mut copy), "y", "{file}");
+    }
     assert!(!copy.confirm() && copy.take_accepted().is_none());
 }
 
@@ -97,7 +99,7 @@ fn a_leader_at_new_addresses_stores_those_of_its_links() {
     book.reached(&peer(3, "a b c"), Some(at("c")));
     assert_eq!(book.judge_election(true), Verdict::Wait, "the original does not call back");
     link(&mut book, peer(2, "x y z"));
-    assert_eq!([2, 3].map(|id: u8| book.is_unconfirmed(id.into())), [false, true]);
+    assert_eq!([2, 3].map(|id: u8| book.confirms(id.into(), NodeId(id.into()))), [true, false]);
     assert_eq!(book.judge_election(false), Verdict::Wait);
     assert_eq!(book.judge_election(true), Verdict::Relocate(lines("x y ?")));
 
@@ -229,24 +231,44 @@ fn an_only_voter_yields_to_a_later_membership_only_if_that_has_its_address() {
     let caller = later(peer(2, "a y z"));
     let mistyped = Introduction { is_listed: false, ..caller.clone() };
     assert_eq!(
-        (book.check_peer(&mistyped, &state), book.take_newer().len()),
+        (book.check_peer(&mistyped, &state), book.take_conflicts().len()),
         (Err(Objection::OtherHistory), 0)
     );
-    assert_eq!((book.check_peer(&caller, &state), book.take_newer().len()), (Err(Objection::OldCopy), 1));
+    assert_eq!((book.check_peer(&caller, &state), book.take_conflicts().len()), (Err(Objection::OldCopy), 1));
 }
 
 #[test]
-fn a_relocation_does_not_hide_that_the_ensemble_has_grown() {
+fn relocations_and_restarts_do_not_hide_that_the_ensemble_has_grown() {
     let mut state = state("a");
-    let (sole_voter, version) = (SoleVoter::new(NodeId(1), &state), state.membership().version);
-    let mut book = book("x y z", "a").with_sole_voter(Some(sole_voter));
-    state.begin_entry(Term(5), LogIndex(3), 0);
-    state.apply(&ostler_tree::Command::Relocate { version, deployment: 9, lines: lines("x") }, None);
+    let first = state.membership().version;
+    for (term, host) in [(5, "p"), (6, "x")] {
+        state.begin_entry(Term(term), LogIndex(term), 0);
+        let version = state.membership().version;
+        state.apply(&Command::Relocate { version, deployment: term, lines: lines(host) }, None);
+    }
+    let mut book = book("x y z", "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
     book.observe(state.membership());
-    for (by, expected) in [(0, Ok(())), (1, Err(Objection::OldCopy))] {
-        let claim = Some(MembershipClaim { version: Zxid(version.0 + by), is_voter: true });
+    for (by, is_voter, expected) in
+        [(0, true, Ok(())), (1, false, Ok(())), (1, true, Err(Objection::OldCopy))]
+    {
+        let claim = Some(MembershipClaim { version: Zxid(first.0 + by), is_voter });
         assert_eq!(book.check_answer(&Introduction { claim, ..peer(2, "x y z") }, None, &state), expected);
     }
+}
+
+#[test]
+fn an_added_server_counts_only_with_the_node_that_has_answered_at_its_new_address() {
+    let mut state = state("a");
+    state.apply(&Command::FollowLines { version: state.membership().version, lines: lines("a b") }, None);
+    let mut book = book("a", "a");
+    book.accept();
+    book.observe(state.membership());
+    let confirmed = |book: &AddressBook| [2, 7].map(|node| book.confirms(2.into(), NodeId(node)));
+    assert_eq!(confirmed(&book), [false; 2]);
+    book.reached_empty(&Introduction { node: NodeId(7), ..peer(2, "a y") }, Some(at("y")));
+    assert_eq!(confirmed(&book), [false; 2]);
+    book.reached_empty(&peer(2, "a b"), Some(at("b")));
+    assert_eq!(confirmed(&book), [true, false]);
 }
 
 #[test]
@@ -282,13 +304,28 @@ fn without_reconfig_a_member_moves_if_its_own_file_and_the_leaders_say_so() {
 }
 
 #[test]
-fn an_only_member_neither_dials_a_copy_back_nor_yields_to_one() {
-    let state = state("a");
-    let mut book = book("a", "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
+fn an_only_member_does_not_dial_a_copy_back() {
+    let mut book = book("a", "a");
     book.met(&peer(2, "a y z"));
     assert_eq!(targets(&mut book), "");
-    let copy =
-        Introduction { deployment: Deployment { id: 9, since: LogIndex(5) }, ..later(peer(2, "x y z")) };
-    assert_eq!(book.check_answer(&copy, Some(&at("y")), &state), Err(Objection::OtherHistory));
-    assert_eq!(book.take_newer(), [].into());
+}
+
+#[test]
+fn an_only_member_is_called_outdated_only_by_its_own_deployment_or_by_a_server_that_has_its_address() {
+    let (state, first) = (state("a"), Deployment::default());
+    let relocated = Deployment { id: 9, since: LogIndex(5) };
+    for (file, deployment, theirs, expected) in [
+        ("a y", first, "x y z", Conflict::NewerMembership),
+        ("a y", relocated, "a y z", Conflict::NewerMembership),
+        ("a y", relocated, "x y z", Conflict::OtherCluster),
+        ("a y", relocated, "- y z", Conflict::OtherCluster),
+        ("0.0.0.0 y", relocated, "x y z", Conflict::OtherCluster),
+        ("p y", first, "a y z", Conflict::OtherCluster),
+        ("a", relocated, "- y z", Conflict::NewerMembership),
+    ] {
+        let mut book = book(file, "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
+        let peer = Introduction { deployment, lines: lines(theirs), ..later(peer(2, "x y z")) };
+        assert!(book.check_answer(&peer, Some(&at("y")), &state).is_err());
+        assert_eq!(book.take_conflicts().pop_first(), Some((2.into(), expected)), "{file}, {theirs}");
+    }
 }

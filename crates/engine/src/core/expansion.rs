@@ -6,10 +6,11 @@
 //! Invariant: the expansion is complete only without an obstacle or a conflict.
 
 use ostler_tree::{Command, Membership, ServerLines};
+use ostler_types::ServerId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, ServerId};
 
 use super::peers::Peers;
+use super::pending_change::abandon_pending;
 use super::settings::CoreSettings;
 use crate::identity::{self, Conflict, Conflicts, DISCARD};
 
@@ -232,10 +233,7 @@ pub(super) fn adopt_own_lines(stored: &Membership, settings: &CoreSettings) -> V
     let differs = count == 1 && members.len() > 1;
     if count > 0 && settings.is_standalone || differs {
         // The client of the pending reconfig is still waiting for a reply.
-        if let Some(pending) = &stored.pending {
-            commands
-                .push(Command::AbandonReconfig { begun: pending.begun, error: ErrorCode::NewConfigNoQuorum });
-        }
+        commands.extend(abandon_pending(stored));
         commands.push(Command::ForgetMembers);
     }
     if differs || count == 0 && !members.is_empty() {
@@ -256,7 +254,7 @@ impl Expansion {
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
                  cluster; to keep this data, on those servers and no others, {DISCARD}. To keep theirs, do that here. \
-                 If they are gone for good, {FORGET}",
+                 If their lines are wrong, correct those instead. If they are gone for good, {FORGET}",
                 list(servers)
             ),
             Expansion::Outdated(servers) => format!(

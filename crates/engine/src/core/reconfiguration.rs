@@ -13,11 +13,12 @@ use ostler_replication::MembershipEntry;
 use ostler_tree::{Command, Membership, MembershipChange, ServerLines, Settings, Step};
 use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, LogIndex, NodeId, ServerId, Slot};
+use ostler_types::{LogIndex, NodeId, ServerId, Slot};
 
 use super::edited_lines::EditedLines;
 use super::expansion::ExpansionProgress;
 use super::peers::Peers;
+use super::pending_change::abandon_pending;
 use super::relocation;
 use super::settings::CoreSettings;
 use crate::codec::command::membership_context;
@@ -88,8 +89,8 @@ impl Inputs<'_> {
         self.members.pending.as_ref().map(|pending| pending.begun)
     }
 
-    fn is_confirmed(&self, server: ServerId) -> bool {
-        self.settings.address_book.as_ref().is_none_or(|book| !book.lock().is_unconfirmed(server))
+    fn is_confirmed(&self, server: ServerId, node: NodeId) -> bool {
+        self.settings.address_book.as_ref().is_none_or(|book| book.lock().confirms(server, node))
     }
 
     fn is_reachable(&self, slot: Slot) -> bool {
@@ -178,9 +179,8 @@ impl Reconfiguration {
     fn next_step(&self, members: &Membership, inputs: &Inputs<'_>) -> Step {
         let &Inputs { peers, last, now, .. } = inputs;
         let node_of = |slot| {
-            Some(members.id_of(slot))
-                .filter(|&it| inputs.is_confirmed(it))
-                .and_then(|it| peers.node_of(it, now))
+            let server = members.id_of(slot);
+            peers.node_of(server, now).filter(|&node| inputs.is_confirmed(server, node))
         };
         // A node with an empty log is never caught up, however short the leader's log is.
         let is_caught_up = |node| {
@@ -206,7 +206,7 @@ impl Reconfiguration {
         match step {
             // A node that joined in an abandoned change no longer announces itself as uninitialized.
             Step::Idle => {
-                let linked = peers.links_up().filter(|(_, link)| inputs.is_confirmed(link.server));
+                let linked = peers.links_up().filter(|&(node, link)| inputs.is_confirmed(link.server, node));
                 let commands = linked
                     .filter_map(|(node, link)| self.replacement(link.server, node, members, peers, now));
                 Some(commands.map(Action::Propose).collect())
@@ -233,10 +233,10 @@ impl Reconfiguration {
     }
 
     fn abandon(&mut self, inputs: &Inputs<'_>) -> Vec<Action> {
-        let Some(begun) = inputs.begun() else { return Vec::new() };
+        let Some(command) = abandon_pending(inputs.members) else { return Vec::new() };
         self.proposed(inputs.last, inputs.now);
         self.waiting_since = None;
-        vec![Action::Propose(Command::AbandonReconfig { begun, error: ErrorCode::NewConfigNoQuorum })]
+        vec![Action::Propose(command)]
     }
 
     /// Returns the command with which `node` replaces the old disk of `server`, if that disk has been disconnected long enough. The

@@ -3,9 +3,10 @@
 //! Invariant: at most one relocation is proposed in each term before the leader serves.
 
 use ostler_tree::{Command, Membership, ServerLines, Settings, State};
+use ostler_types::Term;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{ErrorCode, Term};
 
+use super::pending_change::abandon_pending;
 use super::settings::CoreSettings;
 use crate::address_book::Verdict;
 
@@ -63,10 +64,7 @@ impl Relocation {
             Verdict::Wait => Err(Vec::new()),
             Verdict::Relocate(lines) => {
                 waiting.proposed = Some(deployment_id(members, nonce));
-                Err(abandon(members)
-                    .into_iter()
-                    .chain(relocate(members, (logged, settings), lines, nonce))
-                    .collect())
+                Err(relocate_majority(members, (logged, settings), lines, nonce))
             }
         }
     }
@@ -83,20 +81,21 @@ pub(super) fn correct_addresses(
     book.observe(members);
     // The last server of an earlier release has gone.
     if let Verdict::Relocate(lines) = book.judge_election(true) {
-        return abandon(members)
-            .into_iter()
-            .chain(relocate(members, (logged, settings), lines, nonce))
-            .collect();
+        return relocate_majority(members, (logged, settings), lines, nonce);
     }
     let is_growing = members.pending.is_some() || members.voters_short_of_majority() > 0;
     let lines = is_growing.then(|| book.reached_elsewhere()).flatten();
     lines.map_or_else(Vec::new, |lines| relocate(members, (logged, settings), lines, nonce))
 }
 
-/// The target of a pending change has the old addresses.
-fn abandon(members: &Membership) -> Option<Command<'static>> {
-    let begun = members.pending.as_ref()?.begun;
-    Some(Command::AbandonReconfig { begun, error: ErrorCode::NewConfigNoQuorum })
+/// Also fails a pending change, whose target has the old addresses.
+fn relocate_majority(
+    members: &Membership,
+    settings: (&Settings, &CoreSettings),
+    lines: ServerLines,
+    nonce: u64,
+) -> Vec<Command<'static>> {
+    abandon_pending(members).into_iter().chain(relocate(members, settings, lines, nonce)).collect()
 }
 
 fn relocate(

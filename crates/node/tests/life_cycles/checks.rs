@@ -34,7 +34,7 @@ impl World {
         }
     }
 
-    /// A server that serves names only its own site, and has applied the same entries as the others.
+    /// A server that serves names only its own site, has its own backup folder, and has applied the same entries as the others.
     pub fn check_service(&mut self, host: usize) -> Outcome {
         let Host { site, disk, process, .. } = &mut self.hosts[host];
         let running = process.as_mut().and_then(|it| it.member.as_mut());
@@ -56,7 +56,12 @@ impl World {
         running.compared = applied;
         let members = running.state.read().membership().clone();
         self.check_addresses(host, "serves", &members.lines())?;
-        self.check_addresses(host, "serves", &members.pending_lines().unwrap_or_default())
+        self.check_addresses(host, "serves", &members.pending_lines().unwrap_or_default())?;
+        let site = self.hosts[host].site;
+        if *self.deployments.entry(members.deployment.id).or_insert(site) != site {
+            return Err(format!("host {host} serves with the backup folder of another site"));
+        }
+        Ok(())
     }
 
     pub fn check_undisturbed(&self) -> Outcome {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress, SharedAddressBook, Targets};
-use ostler_engine::identity::{Conflict, SoleVoter};
+use ostler_engine::identity::SoleVoter;
 use ostler_engine::{
     Core, CoreSettings, Lease, PEER_VERSION, Replayer, Replica, ReplicaSettings, SharedState,
 };
@@ -20,7 +20,7 @@ use crate::network::Link;
 /// The index of the first entry after the initial state.
 pub const FIRST_ENTRY: u64 = 2;
 
-/// What all hosts have in common.
+/// The properties that all hosts share.
 pub struct Cluster {
     pub founders: BTreeMap<ServerId, Member>,
     pub has_reconfig: bool,
@@ -225,8 +225,8 @@ impl Host {
         let mut rewritten = None;
         if let Some(Running { core, state, lines, has_known_leader, .. }) = &mut process.member {
             core.tick(now);
-            let newer = process.book.lock().take_newer();
-            newer.into_iter().for_each(|server| core.record_conflict(server, Conflict::NewerMembership, now));
+            let conflicts = process.book.lock().take_conflicts();
+            conflicts.into_iter().for_each(|(server, conflict)| core.record_conflict(server, conflict, now));
             let mut records =
                 if lines.is_due(core, now) { lines.check(core, state, now) } else { Vec::new() };
             let (status, state, paths) = (core.status(), state.read(), self.disk.paths());

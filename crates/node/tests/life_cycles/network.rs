@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId};
 
 use crate::Outcome;
-use crate::host::{Log, Process};
+use crate::host::{Host, Log, Process};
 use crate::world::{World, host_at};
 
 const HANDSHAKE_TIMEOUT_MS: Millis = Millis(5_000);
@@ -37,7 +37,9 @@ impl World {
             let mut link = self.process(from).links.remove(&server).unwrap();
             let peer = self.hosts[link.host].process.as_ref();
             let is_gone = peer.is_none_or(|it| it.incarnation != link.incarnation);
-            if !is_gone && !self.has_moved(from, server, &link) && self.deliver(from, &mut link)? {
+            let is_open =
+                !is_gone && self.are_connected(from, link.host) && !self.has_moved(from, server, &link);
+            if is_open && self.deliver(from, &mut link)? {
                 self.process(from).links.insert(server, link);
                 continue;
             }
@@ -59,7 +61,7 @@ impl World {
             self.process(from).next_dial.insert(server, now + pause);
             for address in addresses {
                 self.check_dial(from, &address)?;
-                let to = self.answering(server, &address).filter(|&to| to != from);
+                let to = self.answering(from, server, &address).filter(|&to| to != from);
                 if to.is_some_and(|to| self.shake_hands(from, to, address)) {
                     break;
                 }
@@ -68,15 +70,25 @@ impl World {
         Ok(())
     }
 
-    fn answering(&self, server: ServerId, address: &QuorumAddress) -> Option<usize> {
-        host_at(&address.host).filter(|&to| self.hosts[to].process.is_some() && self.hosts[to].id == server)
+    fn are_connected(&self, from: usize, to: usize) -> bool {
+        let side = |host: usize| {
+            let Host { id, site, .. } = &self.hosts[host];
+            self.sites[*site].partition.as_ref().filter(|(servers, _)| servers.contains(id)).map(|_| *site)
+        };
+        side(from) == side(to)
+    }
+
+    fn answering(&self, from: usize, server: ServerId, address: &QuorumAddress) -> Option<usize> {
+        let is_server = |host: &Host| host.process.is_some() && host.id == server;
+        host_at(&address.host).filter(|&to| is_server(&self.hosts[to]) && self.are_connected(from, to))
     }
 
     /// Whether the link's address is no target any more, or another process answers at the listed one.
     fn has_moved(&mut self, from: usize, server: ServerId, link: &Link) -> bool {
         let process = self.hosts[from].process.as_ref().unwrap();
         let (book, targets) = (process.book.lock(), process.targets.get(&server).map_or(&[][..], |it| it));
-        let answers = |address| book.is_listed(server, address) && self.answering(server, address).is_some();
+        let answers =
+            |address| book.is_listed(server, address) && self.answering(from, server, address).is_some();
         let has_moved = !targets.contains(&link.address)
             || !book.is_listed(server, &link.address) && targets.iter().any(answers);
         drop(book);
@@ -139,6 +151,7 @@ impl World {
             }
             (Some(_), None) => {
                 let is_trusted = !our_book.lock().is_stranger(&answer.lines, answer.server);
+                our_book.lock().reached_empty(&answer, Some(address));
                 self.hosts[from].core().unwrap().peer_without_cluster(answer.server);
                 self.hear_empty(from, &answer, is_trusted);
             }

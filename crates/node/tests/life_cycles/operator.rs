@@ -10,11 +10,11 @@ use ostler_types::{NodeId, ServerId};
 
 use crate::Outcome;
 use crate::host::{Cluster, Disk, Host, Log};
-use crate::world::{Site, World, line_of};
+use crate::world::{OBSERVER, Site, World, line_of, votes};
 
 const STEPS: usize = 14;
 const MAX_SITES: usize = 4;
-const MAX_MEMBERS: u8 = 5;
+const MAX_VOTERS: u8 = 5;
 const POLL_MS: u64 = 250;
 /// Time in which a site with correct files must settle. An abandoned change takes 30 s.
 const SETTLE_MS: u64 = 90_000;
@@ -29,7 +29,7 @@ pub struct Operator {
     steps: String,
 }
 
-/// What the operator knows about a site.
+/// The operator's knowledge of a site.
 #[derive(Default)]
 struct Plan {
     /// Whether it may lack the disks of a majority.
@@ -45,11 +45,13 @@ impl Operator {
         let mut rng = Rng::with_seed(seed);
         let has_reconfig = rng.u8(..3) > 0;
         let size = rng.choice([if has_reconfig { 1 } else { 3 }, 3, 3, 5]).unwrap();
-        let founder = |id: u8| {
-            (id.into(), Member { node: Some(NodeId(id.into())), spec: line_of(usize::from(id) - 1) })
+        let ids = Vec::from_iter((1..=size).chain((rng.u8(..4) == 0).then_some(OBSERVER)));
+        let founder = |(host, &id): (usize, &u8)| {
+            (id.into(), Member { node: Some(NodeId(id.into())), spec: line_of(id.into(), host) })
         };
-        let cluster = Cluster { founders: (1..=size).map(founder).collect(), has_reconfig, relocates };
-        let (hosts, wrong_lines, joining) = Default::default();
+        let cluster =
+            Cluster { founders: ids.iter().enumerate().map(founder).collect(), has_reconfig, relocates };
+        let (hosts, wrong_lines, joining, deployments) = Default::default();
         let world = World {
             rng,
             now: MonoTime(1_000),
@@ -58,10 +60,11 @@ impl Operator {
             sites: vec![Site::default()],
             wrong_lines,
             joining,
+            deployments,
         };
-        let steps = format!("{size} servers, reconfigEnabled={has_reconfig}");
+        let steps = format!("servers {ids:?}, reconfigEnabled={has_reconfig}");
         let mut operator = Operator { world, plans: vec![Plan::default()], mistaken: None, steps };
-        for id in 1..=size {
+        for id in ids {
             let mut disk = Disk::empty(NodeId(id.into()));
             disk.log = Some(Log { base: 1, ..Log::default() });
             operator.add_host(0, id.into(), Some(disk));
@@ -99,8 +102,9 @@ impl Operator {
             self.settle(site)?;
         }
         (self.world.sites[site].term, self.plans[site].is_settled) = (None, false);
-        let size = self.world.sites[site].members.len();
+        let size = self.count_voters(&self.hosts_of(site));
         let host = self.pick(site);
+        self.may_partition(site);
         match choice {
             0..=3 if size >= 3 => self.make_mistake(host),
             4 => self.renumber(site),
@@ -109,7 +113,7 @@ impl Operator {
                 self.hosts_of(site).into_iter().for_each(|host| self.world.start(host));
                 Ok(())
             }
-            8.. if changes_members && (size < 3 || choice < 11 && size < MAX_MEMBERS.into()) => {
+            8.. if changes_members && (size < 3 || choice < 11 && size < MAX_VOTERS.into()) => {
                 self.grow(site)
             }
             8..=12 if changes_members && size > 3 => self.shrink(host),
@@ -138,7 +142,8 @@ impl Operator {
             self.world.rng.shuffle(&mut copied);
             copied.truncate(self.world.rng.usize(1..=hosts.len()));
         }
-        let has_majority = copied.len() == hosts.len() || source.is_settled && copied.len() * 2 > hosts.len();
+        let has_majority = copied.len() == hosts.len()
+            || source.is_settled && self.count_voters(&copied) * 2 > self.count_voters(&hosts);
         let (may_refuse, needs_reconfig) = (source.may_refuse || !has_majority, source.needs_reconfig);
         let history = if may_refuse { Vec::new() } else { self.world.sites[from].history.clone() };
         self.world.sites.push(Site { history, ..Site::default() });
@@ -148,11 +153,24 @@ impl Operator {
             self.add_host(site, *id, copied.contains(&host).then(|| disk.copy()));
         }
         self.note(format!("copy {copied:?} of hosts {hosts:?} to {:?} of site {site}", self.hosts_of(site)));
+        self.may_partition(site);
         let host = self.pick(site);
         if hosts.len() >= 3 && self.world.rng.u8(..3) == 0 {
             self.make_mistake(host)?;
         }
         self.deploy_all(site)
+    }
+
+    /// Begins a partition for one step in five. It separates servers by their ids, so it also hits their next hosts.
+    fn may_partition(&mut self, site: usize) {
+        let World { rng, sites, now, .. } = &mut self.world;
+        if rng.u8(..5) == 0 {
+            let servers = Vec::from_iter((1..=OBSERVER).filter(|_| rng.u8(..3) == 0).map(ServerId::from));
+            let ms = rng.u64(500..8_000);
+            let step = format!("separate the servers {servers:?} of site {site} for {ms} ms");
+            sites[site].partition = Some((servers, *now + Millis(ms)));
+            self.note(step);
+        }
     }
 
     /// Stops all servers, and starts their disks on new hosts.
@@ -172,8 +190,9 @@ impl Operator {
 
     fn grow(&mut self, site: usize) -> Outcome {
         let members = self.world.sites[site].members.clone();
-        let count = if members.len() == 1 { 2 } else { self.world.rng.usize(1..=2) };
-        let free = (1..=MAX_MEMBERS).map(ServerId::from).filter(|id| !members.contains_key(id));
+        let is_alone = self.count_voters(&self.hosts_of(site)) == 1;
+        let count = if is_alone { 2 } else { self.world.rng.usize(1..=2) };
+        let free = (1..=OBSERVER).map(ServerId::from).filter(|id| !members.contains_key(id));
         let added = Vec::from_iter(free.take(count).map(|id| self.add_host(site, id, None)));
         self.note(format!("add hosts {added:?} to site {site}"));
         self.change(site, &added)
@@ -227,7 +246,7 @@ impl Operator {
         self.correct_mistake()?;
         self.note(format!("give host {host} the line of host {other}"));
         self.world.hosts[host].file = self.world.sites[site].lines();
-        self.world.hosts[host].file.insert(id, line_of(other));
+        self.world.hosts[host].file.insert(id, line_of(id, other));
         self.world.wrong_lines.push((host, format!("h{other}")));
         self.mistaken = Some(host);
         self.world.start(host);
@@ -280,12 +299,17 @@ impl Operator {
 
     fn has_intended_members(&self, site: usize) -> bool {
         let (lines, hosts) = (self.world.sites[site].lines(), self.hosts_of(site));
-        let nodes = hosts.iter().map(|&host| self.world.hosts[host].disk.node).collect();
-        hosts.into_iter().map(|host| &self.world.hosts[host]).all(|host| {
-            let Some(state) = host.running().map(|it| it.state.read()) else { return false };
-            let members = state.membership();
-            host.serves() && members.lines() == lines && members.pending.is_none() && members.voters == nodes
-        })
+        let voters = hosts.iter().map(|&host| &self.world.hosts[host]).filter(|host| votes(host.id));
+        let nodes = voters.map(|host| host.disk.node).collect();
+        self.world.sites[site].partition.is_none()
+            && hosts.into_iter().map(|host| &self.world.hosts[host]).all(|host| {
+                let Some(state) = host.running().map(|it| it.state.read()) else { return false };
+                let members = state.membership();
+                host.serves()
+                    && members.lines() == lines
+                    && members.pending.is_none()
+                    && members.voters == nodes
+            })
     }
 
     /// Half of the removed servers keep running.
@@ -343,6 +367,10 @@ impl Operator {
 
     fn hosts_of(&self, site: usize) -> Vec<usize> {
         self.world.sites[site].members.values().copied().collect()
+    }
+
+    fn count_voters(&self, hosts: &[usize]) -> usize {
+        hosts.iter().filter(|&&host| votes(self.world.hosts[host].id)).count()
     }
 
     fn pick(&mut self, site: usize) -> usize {

@@ -23,6 +23,8 @@ use crate::host::{Cluster, FIRST_ENTRY, Host};
 const STEP_MS: u64 = 25;
 /// A serving host gets a write in one of this many steps.
 const WRITE_STEPS: u32 = 40;
+/// The id of the server that has no vote, if a site has it.
+pub const OBSERVER: u8 = 6;
 
 pub struct World {
     pub rng: Rng,
@@ -34,6 +36,8 @@ pub struct World {
     pub wrong_lines: Vec<(usize, String)>,
     /// The empty hosts that a member has accepted in this step.
     pub joining: Vec<usize>,
+    /// The site that has served with each deployment, and so writes to its folder of backups.
+    pub deployments: BTreeMap<u64, usize>,
 }
 
 /// An ensemble: the original or a copy.
@@ -45,10 +49,17 @@ pub struct Site {
     pub history: Vec<LogEntry>,
     /// Its term, while the operator leaves it alone. It must serve without an election meanwhile.
     pub term: Option<Term>,
+    /// The servers that a partition separates from all other hosts, and its end.
+    pub partition: Option<(Vec<ServerId>, MonoTime)>,
 }
 
-pub fn line_of(host: usize) -> ServerSpec {
-    ServerSpec::parse(&format!("h{host}:1:2;h{host}:3")).unwrap()
+pub fn votes(id: ServerId) -> bool {
+    id != OBSERVER.into()
+}
+
+pub fn line_of(id: ServerId, host: usize) -> ServerSpec {
+    let role = if votes(id) { "participant" } else { "observer" };
+    ServerSpec::parse(&format!("h{host}:1:2:{role};h{host}:3")).unwrap()
 }
 
 pub fn host_at(name: &str) -> Option<usize> {
@@ -57,7 +68,7 @@ pub fn host_at(name: &str) -> Option<usize> {
 
 impl Site {
     pub fn lines(&self) -> ServerLines {
-        self.members.iter().map(|(&id, &host)| (id, line_of(host))).collect()
+        self.members.iter().map(|(&id, &host)| (id, line_of(id, host))).collect()
     }
 }
 
@@ -73,6 +84,7 @@ impl World {
 
     fn step(&mut self) -> Outcome {
         self.now += Millis(STEP_MS);
+        self.sites.iter_mut().for_each(|site| _ = site.partition.take_if(|(_, end)| *end <= self.now));
         let running = Vec::from_iter((0..self.hosts.len()).filter(|&it| self.hosts[it].process.is_some()));
         running.iter().try_for_each(|&host| self.run_transport(host))?;
         self.finish_joining();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
-use ostler_engine::identity::{Conflict, DISCARD};
+use ostler_engine::identity::DISCARD;
 use ostler_engine::{
     Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, LINES_VERSION, Recorder, SessionEnd,
     SharedState,
@@ -510,9 +510,9 @@ impl CoreThread {
 
     fn watch_membership(&mut self, now: MonoTime) {
         let Some((peers, address_book)) = &self.peers else { return };
-        let newer = address_book.book().lock().take_newer();
-        for server in newer {
-            self.core.record_conflict(server, Conflict::NewerMembership, now);
+        let conflicts = address_book.book().lock().take_conflicts();
+        for (server, conflict) in conflicts {
+            self.core.record_conflict(server, conflict, now);
         }
         address_book.observe(&self.status.lock());
         address_book.update_peers(peers);

@@ -4,8 +4,8 @@
 //! the change. So each server opens its new ports as soon as the change is proposed, keeps the old ones, and announces
 //! its own address. Its peers try every port that it has had on its host.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use ostler_config::EnsembleConfig;
 use ostler_engine::address_book::{AcceptedLines, AddressBook, Introduction, Objection, SharedAddressBook};
@@ -20,9 +20,12 @@ use parking_lot::Mutex;
 const ISOLATED: &str = "its server.N lines name other hosts than the members in its data, so it contacts only the servers in \
     its lines; if the lines are out of date, correct them. If the hosts are new, start the disks of a majority there, with \
     the same lines. If the data is a single copy, or the others are lost, make it a cluster of its own with `ostler recover`";
-const COPIED_LATER: &str = "its data was copied later than that of the servers in its server.N lines, which have gone on \
-    without its last writes; to join them, stop Ostler, move the directory `ostler` out of dataDir and dataLogDir, and start \
-    it again. If it belongs to another ensemble, correct the lines";
+static COPIED_LATER: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "its data was copied later than that of the servers in its server.N lines, which have gone on without its last writes; \
+         to join them, {DISCARD}. If it belongs to another ensemble, correct the lines"
+    )
+});
 
 /// Supplies the peer transport with addresses to dial, and checks the membership of connecting servers.
 pub struct PeerAddressBook {
@@ -31,7 +34,7 @@ pub struct PeerAddressBook {
     /// The replicated state; `None` while this server is uninitialized.
     state: Mutex<Option<SharedState>>,
     published: Mutex<Published>,
-    policy: PeerPolicy,
+    from_any_address: Vec<ServerId>,
     has_leader: AtomicBool,
     has_known_leader: AtomicBool,
 }
@@ -56,16 +59,16 @@ struct Published {
 
 impl PeerAddressBook {
     pub fn new(config: EnsembleConfig, policy: PeerPolicy) -> PeerAddressBook {
-        let accepted = policy.accepted.clone();
-        let book = AddressBook::new(config.server_id, config.servers.clone(), policy.has_reconfig, accepted)
-            .with_sole_voter(policy.sole_voter)
-            .with_migration_trial(policy.is_migration_trial);
+        let book =
+            AddressBook::new(config.server_id, config.servers.clone(), policy.has_reconfig, policy.accepted)
+                .with_sole_voter(policy.sole_voter)
+                .with_migration_trial(policy.is_migration_trial);
         PeerAddressBook {
             config,
             book: Arc::new(Mutex::new(book)),
             state: Mutex::new(None),
             published: Mutex::default(),
-            policy,
+            from_any_address: policy.from_any_address,
             has_leader: AtomicBool::new(false),
             has_known_leader: AtomicBool::new(false),
         }
@@ -107,7 +110,7 @@ impl PeerAddressBook {
     /// Returns the cause and the remedy if stored members are not contacted.
     pub(crate) fn isolation(&self) -> Option<&'static str> {
         let book = self.book.lock();
-        book.is_isolated().then(|| if book.has_other_history() { COPIED_LATER } else { ISOLATED })
+        book.is_isolated().then(|| if book.has_other_history() { COPIED_LATER.as_str() } else { ISOLATED })
     }
 
     /// Whether the membership may replace the lines in the file. A server that no leader has contacted may be a clone.
@@ -205,8 +208,8 @@ impl KnownServers for PeerAddressBook {
     }
 
     fn check_answer(&self, hello: &Hello, address: Option<&PeerAddress>) -> Result<(), Refusal> {
-        let (peer, state) = (introduction(hello), self.state().unwrap_or_default());
-        let state = state.read();
+        let Some(state) = self.state() else { return Ok(()) };
+        let (peer, state) = (introduction(hello), state.read());
         self.book.lock().check_answer(&peer, address, &state).map_err(|it| self.refusal(peer.server, it))
     }
 
@@ -215,7 +218,11 @@ impl KnownServers for PeerAddressBook {
     }
 
     fn reached(&self, hello: &Hello, address: Option<&PeerAddress>) {
-        self.book.lock().reached(&introduction(hello), address.cloned());
+        let (peer, mut book) = (introduction(hello), self.book.lock());
+        match hello.from.cluster_id {
+            Some(_) => book.reached(&peer, address.cloned()),
+            None => book.reached_empty(&peer, address.cloned()),
+        }
     }
 
     fn lost(&self, server_id: ServerId) {
@@ -228,7 +235,7 @@ impl KnownServers for PeerAddressBook {
 
     fn admits(&self, server_id: ServerId, location: Location) -> bool {
         let is_observer = self.book.lock().is_observer(server_id);
-        identity::admits(location, is_observer || self.policy.from_any_address.contains(&server_id))
+        identity::admits(location, is_observer || self.from_any_address.contains(&server_id))
     }
 
     fn is_stranger(&self, hello: &Hello, dialed: ServerId) -> bool {

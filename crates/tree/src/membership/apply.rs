@@ -164,7 +164,7 @@ impl State {
 
     /// Sets the version of the membership and writes `/zookeeper/config`. Returns that znode's data and Stat.
     pub(crate) fn put_config(&mut self, version: Zxid, changes: Option<&mut Vec<Change>>) -> (String, Stat) {
-        self.membership.version = version;
+        (self.membership.version, self.membership.relocated_from) = (version, None);
         let text = self.membership.config_text();
         let mut transaction = self.transaction(changes);
         transaction.zxid = version;

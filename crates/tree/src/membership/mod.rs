@@ -43,6 +43,8 @@ pub struct Membership {
     /// The change in progress; at most one at a time.
     pub pending: Option<PendingReconfig>,
     pub deployment: Deployment,
+    /// The version before the relocations that have followed the last other change, if there were any.
+    pub relocated_from: Option<Zxid>,
 }
 
 /// One server of the ensemble.

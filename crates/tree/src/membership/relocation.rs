@@ -58,8 +58,9 @@ impl State {
             member.spec = ServerSpec { role: member.spec.role, ..line.clone() };
         }
         membership.deployment = Deployment { id, since: self.position.index };
-        let zxid = self.position.zxid.next();
+        let (from, zxid) = (membership.relocated_from.unwrap_or(version), self.position.zxid.next());
         self.put_config(zxid, changes);
+        self.membership.relocated_from = Some(from);
         self.commit(zxid);
         Outcome::Relocated { zxid }
     }
@@ -98,6 +99,20 @@ mod tests {
         assert_eq!(state.membership().deployment, Deployment { id: 9, since: LogIndex(2) });
         let late = Command::Relocate { version, deployment: 8, lines: lines(&["p:1:2"]) };
         assert_eq!(state.apply(&late, None), Outcome::Ignored(Ignored::NotRelocated));
+    }
+
+    #[test]
+    fn the_version_before_the_relocations_is_kept_until_another_change() {
+        let mut state = state_of(&["a:1:2"]);
+        let version = state.membership().version;
+        for line in ["x:1:2", "p:1:2"] {
+            relocate(&mut state, &[line]);
+            assert_eq!(state.membership().relocated_from, Some(version));
+        }
+        let version = state.membership().version;
+        state.apply(&Command::FollowLines { version, lines: lines(&["p:1:2;3"]) }, None);
+        state.apply(&Command::FinishReconfig { begun: LogIndex(2) }, None);
+        assert_eq!(state.membership().relocated_from, None);
     }
 
     #[test]

@@ -195,7 +195,8 @@ fn layout_of(membership: &Membership) -> u8 {
 /// The payload. The agreement digest is computed from it, so it must not change: another layout is for
 /// snapshots alone.
 pub(crate) fn encode_membership(out: &mut Vec<u8>, membership: &Membership) {
-    let Membership { version, members, slots, voters, learners, pending, deployment } = membership;
+    let Membership { version, members, slots, voters, learners, pending, deployment, relocated_from } =
+        membership;
     let layout = layout_of(membership);
     put_i64(out, version.0);
     put_members(out, members);
@@ -212,6 +213,7 @@ pub(crate) fn encode_membership(out: &mut Vec<u8>, membership: &Membership) {
     if layout >= MEMBERSHIP_RELOCATED {
         put_u64(out, deployment.id);
         put_u64(out, deployment.since.0);
+        put_i64(out, relocated_from.unwrap_or(*version).0);
     }
 }
 
@@ -261,12 +263,13 @@ pub(super) fn membership(payload: &[u8], layout: u8) -> Option<Membership> {
             }
         };
         let slots = if layout >= MEMBERSHIP_WITH_SLOTS { slots(fields)? } else { Slots::default() };
-        let deployment = if layout >= MEMBERSHIP_RELOCATED {
-            Deployment { id: fields.u64().filter(|&id| id != 0)?, since: LogIndex(fields.u64()?) }
-        } else {
-            Deployment::default()
-        };
-        let membership = Membership { version, members, slots, voters, learners, pending, deployment };
+        let mut membership =
+            Membership { version, members, slots, voters, learners, pending, ..Membership::default() };
+        if layout >= MEMBERSHIP_RELOCATED {
+            membership.deployment =
+                Deployment { id: fields.u64().filter(|&id| id != 0)?, since: LogIndex(fields.u64()?) };
+            membership.relocated_from = Some(Zxid(fields.i64()?)).filter(|&from| from != version);
+        }
         membership.voters.is_disjoint(&membership.learners).then_some(membership)
     })
 }

@@ -4,6 +4,8 @@
 //! happen, so every partition is covered. Raft is reduced to one election: a process votes once, and a majority of nodes makes a
 //! leader. A disk that an operator replaces takes the leadership that rested on it along.
 
+pub mod relocation;
+
 use std::fmt;
 
 use crate::search::Model;

@@ -6,4 +6,5 @@ mod forwarding;
 mod identity;
 mod lagging_disk;
 mod lease;
+mod relocation;
 mod timeout;

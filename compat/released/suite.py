@@ -10,18 +10,22 @@ import os
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 HERE: Path = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 
+import copied  # noqa: E402
 import outcomes  # noqa: E402
 import toolchain  # noqa: E402
 import upgrade  # noqa: E402
 from servers import free_ports  # noqa: E402
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from suites import Kit
 
 SUMMARY = "what was stored with earlier releases, written for them and configured for them"
@@ -64,7 +68,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
                     cases.append(run_check(*arguments))
             # Its program takes minutes to build.
             if not kit.quick or release.name == os.environ.get("COMPAT_UPGRADE_FROM"):
-                cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
+                cases += run_upgrades(release.name, Path(binary), kit.work("upgrade", release.name))
                 if (release / "reload").is_file() and upgrade.is_built(release.name):
                     line = command(release / "reload", str(upgrade.program(release.name)), binary)
                     cases.append(run_check(f"{release.name}.reload", line, environment, log))
@@ -88,10 +92,18 @@ def command(check: Path, *binaries: str) -> list[str]:
     return line
 
 
-def run_upgrade(release: str, binary: Path, room: Path) -> outcomes.Case:
-    name = f"{release}.upgrade"
+def run_upgrades(release: str, binary: Path, room: Path) -> list[outcomes.Case]:
+    is_last = release == upgrade.LAST
+    checks = {"upgrade": partial(upgrade.check, goes_back=is_last)}
+    if is_last:
+        checks["copied"] = partial(copied.check, has_reconfig=False)
+        checks["copied-with-reconfig"] = partial(copied.check, has_reconfig=True)
+    return [run_upgrade(f"{release}.{name}", check, release, binary, room / name) for name, check in checks.items()]
+
+
+def run_upgrade(name: str, check: Callable[[Path, Path, Path], None], release: str, binary: Path, room: Path) -> outcomes.Case:
     try:
-        upgrade.check(upgrade.program(release), binary, room, goes_back=release == upgrade.LAST)
+        check(upgrade.program(release), binary, room)
     except (AssertionError, subprocess.SubprocessError, toolchain.SetupError) as error:
         return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
     return outcomes.Case(name, outcomes.PASSED)

@@ -1,0 +1,78 @@
+"""The disks of an ensemble are copied to other addresses under an earlier release, which with `reconfig` keeps the original's.
+
+The copy is then upgraded, server by server. It must serve throughout, end with its own addresses, and leave the original alone.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import time
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+
+from servers import Ensemble, Server
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+PATIENCE_S = 120
+
+
+def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
+    """An assertion says what went wrong."""
+    settings = {"reconfigEnabled": str(has_reconfig).lower()}
+    with ExitStack() as stack:
+
+        def prepare(name: str) -> Ensemble:
+            ensemble = Ensemble("ostler", room / name, 3, settings)
+            stack.callback(ensemble.stop)
+            for server in ensemble.servers:
+                server.command[0] = str(old)
+            return ensemble
+
+        original = prepare("original")
+        original.start()
+        # Ports count as free until a server listens on them.
+        copy = prepare("copy")
+        shell(new, original.address, "create", "/both")
+        original.stop()
+        for source, server in zip(original.servers, copy.servers, strict=True):
+            shutil.copytree(source.directory / "data", server.directory / "data", ignore=shutil.ignore_patterns("*.sock"), dirs_exist_ok=True)
+        original.start()
+        copy.start()
+        members = shell(new, original.address, "get", "/zookeeper/config")
+        if has_reconfig:
+            assert shell(new, copy.address, "get", "/zookeeper/config") == members, "nothing is left to repair"
+
+        for server in copy.servers:
+            shell(new, copy.address, "create", f"/before-{server.myid}")
+            server.stop()
+            server.command[0] = str(new)
+            server.start()
+        for server in copy.servers:
+            wait_for_own_addresses(new, server, copy)
+            assert znodes(new, server) == {"both", "before-1", "before-2", "before-3"}
+        assert shell(new, original.address, "get", "/zookeeper/config") == members
+        assert all(znodes(new, server) == {"both"} for server in original.servers)
+
+
+def wait_for_own_addresses(program: Path, server: Server, ensemble: Ensemble) -> None:
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        members = shell(program, server.address, "get", "/zookeeper/config")
+        if all(f";{other.address}\n" in members for other in ensemble.servers):
+            return
+        assert time.monotonic() < deadline, f"server {server.myid} of the copy serves:\n{members}"
+        time.sleep(0.2)
+
+
+def znodes(program: Path, server: Server) -> set[str]:
+    shell(program, server.address, "sync", "/")
+    return {name.strip("[],") for name in shell(program, server.address, "ls", "/").split()} - {"zookeeper"}
+
+
+def shell(program: Path, address: str, *command: str) -> str:
+    done = subprocess.run([program, "shell", address, *command], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{' '.join(command)}: {done.stdout}{done.stderr}"
+    return done.stdout

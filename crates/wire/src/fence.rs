@@ -7,6 +7,9 @@ use crate::proxy::{Hello, ReplyWindow, after_magic, extend_frame};
 /// The zxid of a ping reply that a proxy has not requested. Only servers of release 0.5 send such replies.
 pub const UNSOLICITED_ZXID: Zxid = Zxid(-1);
 
+/// The reason for refusing a [`Fence`] at a server that may not have applied the later attaches itself.
+pub const UNVERIFIED_REASON: &str = "history_unavailable";
+
 /// Follows a [`Hello`]. A proxy that sends it also accepts ping replies that it has not requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fence {

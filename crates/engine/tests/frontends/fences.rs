@@ -6,6 +6,7 @@ use ostler_wire::fence::Fence;
 use ostler_wire::proxy::{Hello, MoveReason};
 
 use crate::proxied_records::{connect_proxy, greet};
+use crate::proxied_recovery::forget_the_past;
 use crate::world::World;
 
 fn fence(generation: u64) -> Option<Fence> {
@@ -37,4 +38,16 @@ fn a_generation_that_the_session_has_not_reached_proves_nothing() {
     let session = connect_proxy(&mut world, None, None);
     let peer = greet(&mut world, Some(&session), Hello::default(), fence(2));
     assert_eq!((world.closed(peer), world.closed(session.peer)), (Some(ConnectionEnd::AttachLost), None));
+}
+
+#[test]
+fn only_a_server_with_the_history_blames_another_connection() {
+    let mut world = World::new();
+    let (session, writer) = (connect_proxy(&mut world, None, None), world.connect(0, 4_000));
+    greet(&mut world, Some(&session), Hello::default(), fence(0));
+    for reason in ["attach_lost", "history_unavailable"] {
+        let peer = greet(&mut world, Some(&session), Hello::default(), fence(1));
+        assert!(world.received(peer).ends_with(reason.as_bytes()), "{reason}");
+        forget_the_past(&mut world, writer.peer);
+    }
 }

@@ -33,7 +33,7 @@ fn call(world: &mut World, peer: Peer, replay: ReplayStep) -> Frame {
 }
 
 /// Leaves the server without its pins, and without the history up to now.
-fn forget_the_past(world: &mut World, writer: Peer) {
+pub fn forget_the_past(world: &mut World, writer: Peer) {
     world.state.write().set_history_limits(HistoryLimits { bytes: 0, ..HistoryLimits::default() });
     (0..11).for_each(|_| world.state.write().age_unacknowledged());
     world.must(writer, &set("/", b""));

@@ -3,7 +3,7 @@
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Zxid};
 use ostler_wire::connect::is_ostler_client;
-use ostler_wire::fence::{Fence, Fenced};
+use ostler_wire::fence::{Fence, Fenced, UNVERIFIED_REASON};
 use ostler_wire::keeper::{self, Transport};
 use ostler_wire::proxy::{Hello, MoveReason, ReplyWindow, Welcome};
 use ostler_wire::{ConnectRequest, ConnectResponse, frame};
@@ -108,9 +108,12 @@ impl Relay {
         };
         self.link.input.consume(frame::LENGTH_BYTES + payload.len());
         if let Some(reason) = closing_reason(&payload) {
-            let is_login = reason == "auth_failed";
-            return self
-                .refused(if is_login { CloseReason::LoginLost } else { CloseReason::Superseded }, now);
+            let reason = match &*reason {
+                "auth_failed" => CloseReason::LoginLost,
+                UNVERIFIED_REASON => CloseReason::HistoryUnavailable,
+                _ => CloseReason::Superseded,
+            };
+            return self.refused(reason, now);
         }
         let response = ConnectResponse::decode(&payload).ok();
         let Some(response) = response.filter(|response| response.protocol_version != keeper::NOT_HERE) else {

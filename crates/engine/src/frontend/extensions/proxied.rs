@@ -16,7 +16,7 @@ use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, WatcherKind, Zxid};
 use ostler_watches::Modes;
-use ostler_wire::fence::{Fence, Fenced};
+use ostler_wire::fence::{Fence, Fenced, UNVERIFIED_REASON};
 use ostler_wire::proxy::{
     Hello, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits, WatchModes, Welcome,
 };
@@ -286,7 +286,20 @@ impl Frontend {
     /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
     /// An older proxy takes that for an expired session. It closes its client at once, which can then log in again.
     pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd) {
-        Notice::Closing { reason: ENDS[end_index(end)].into() }.encode(self.connections[id].output.bytes());
+        self.refuse_move_as(id, end, ENDS[end_index(end)]);
+    }
+
+    /// Refuses a fence. Snapshots do not mark fenced moves, so only a server with the history since `position` can blame another connection.
+    pub(in crate::frontend) fn refuse_fence(&mut self, id: ConnId, position: Zxid, state: &State) {
+        if state.history_floor() > position {
+            self.refuse_move_as(id, ConnectionEnd::AttachLost, UNVERIFIED_REASON);
+        } else {
+            self.refuse_move(id, ConnectionEnd::AttachLost);
+        }
+    }
+
+    fn refuse_move_as(&mut self, id: ConnId, end: ConnectionEnd, reason: &str) {
+        Notice::Closing { reason: reason.into() }.encode(self.connections[id].output.bytes());
         self.close(id, end);
     }
 

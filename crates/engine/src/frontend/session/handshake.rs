@@ -238,7 +238,7 @@ impl Frontend {
             Some(_)
                 if fenced_at.is_some_and(|generation| !state.has_only_moved_since(session, generation)) =>
             {
-                self.refuse_move(id, ConnectionEnd::AttachLost);
+                self.refuse_fence(id, connecting.last_zxid_seen, state);
             }
             Some((row, presented)) => {
                 let is_trial = self.settings.migration.is_trial();

@@ -73,6 +73,13 @@ fn no_request_is_repeated_after_a_refusal_or_a_gap_that_no_server_has_checked() 
 }
 
 #[test]
+fn a_fence_that_no_server_can_verify_is_not_blamed_on_another_connection() {
+    let mut relay = established(NOW);
+    (0..3).for_each(|_| assert_eq!(reconnect(&mut relay, &closing("history_unavailable")), 1));
+    assert_eq!(relay.close_reason(), Some(CloseReason::HistoryUnavailable));
+}
+
+#[test]
 fn a_ping_reply_without_a_request_is_dropped() {
     let (mut relay, mut bytes) = (established(NOW), Vec::new());
     ReplyWriter::begin(&mut bytes, Xid::PING, UNSOLICITED_ZXID, None);

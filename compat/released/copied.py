@@ -35,6 +35,7 @@ def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
         original.start()
         # Ports count as free until a server listens on them.
         copy = prepare("copy")
+        lines = server_lines(copy.servers[0].config_file.read_text())
         shell(new, original.address, "create", "/both")
         original.stop()
         for source, server in zip(original.servers, copy.servers, strict=True):
@@ -51,17 +52,21 @@ def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
             server.command[0] = str(new)
             server.start()
         for server in copy.servers:
-            wait_for_own_addresses(new, server, copy)
+            wait_for_lines(new, server, lines)
             assert znodes(new, server) == {"both", "before-1", "before-2", "before-3"}
         assert shell(new, original.address, "get", "/zookeeper/config") == members
         assert all(znodes(new, server) == {"both"} for server in original.servers)
 
 
-def wait_for_own_addresses(program: Path, server: Server, ensemble: Ensemble) -> None:
+def server_lines(text: str) -> set[str]:
+    return {line for line in text.splitlines() if line.startswith("server.")}
+
+
+def wait_for_lines(program: Path, server: Server, lines: set[str]) -> None:
     deadline = time.monotonic() + PATIENCE_S
     while True:
         members = shell(program, server.address, "get", "/zookeeper/config")
-        if all(f";{other.address}\n" in members for other in ensemble.servers):
+        if server_lines(members) == lines:
             return
         assert time.monotonic() < deadline, f"server {server.myid} of the copy serves:\n{members}"
         time.sleep(0.2)

@@ -3,6 +3,8 @@
 //! Any subset of three disks is copied to three other hosts, and the rest of those start empty. One file on either side may have a wrong
 //! line. Any dial may never happen, so every partition is covered. Raft is reduced to its result: an entry reaches a majority at once, and
 //! each server applies it later, and again after a restart.
+//!
+//! Not modelled: changes of members, and trust that comes from links instead of the file.
 
 use std::fmt;
 
@@ -34,8 +36,6 @@ pub struct Rules {
     pub stores_only_links: bool,
     /// A later link supplies a missing address.
     pub completes_lines: bool,
-    /// A relocation starts a deployment, which names the folder of the backups.
-    pub starts_deployment: bool,
 }
 
 impl Rules {
@@ -49,7 +49,6 @@ impl Rules {
         relocates: true,
         stores_only_links: true,
         completes_lines: true,
-        starts_deployment: true,
     };
 }
 
@@ -66,7 +65,6 @@ pub enum Property {
     WritesOwnSite,
     ServesOwnSite,
     NotMixed,
-    OwnBackups,
 }
 
 impl fmt::Display for Property {
@@ -76,7 +74,6 @@ impl fmt::Display for Property {
             Property::WritesOwnSite => "a server writes an address of the other site to its file",
             Property::ServesOwnSite => "the copy serves an address of the original",
             Property::NotMixed => "a server reads the messages of the other site",
-            Property::OwnBackups => "the copy serves with the backup folder of the original",
         })
     }
 }
@@ -246,9 +243,6 @@ impl Relocations {
         let host = *state.copy(id);
         if state.stored(&host).contains(&Some(Site::Original)) {
             return Err(Property::ServesOwnSite);
-        }
-        if host.applied == 0 || !self.rules.starts_deployment {
-            return Err(Property::OwnBackups);
         }
         state.host_mut((Site::Copy, id)).record = Some((host.file, true));
         Ok(())

@@ -25,7 +25,6 @@ fn each_rule_is_needed() {
         (Rules { links_are_mutual: false, ..Rules::ALL }, Property::NotMixed),
         (Rules { relocates: false, ..Rules::ALL }, Property::ServesOwnSite),
         (Rules { stores_only_links: false, ..Rules::ALL }, Property::DialsOwnSite),
-        (Rules { starts_deployment: false, ..Rules::ALL }, Property::OwnBackups),
     ] {
         search_with(rules).assert_breaks(property);
     }

@@ -38,6 +38,8 @@ pub enum Conflict {
     OtherCluster,
     /// A server of this cluster has a membership that this server, the only voter by its own data, has never decided.
     NewerMembership,
+    /// The same at a listed address, but one of the two may be a copy, to which a wrong line leads.
+    OtherDeployment,
 }
 
 pub type Conflicts = BTreeMap<ServerId, Conflict>;
@@ -113,12 +115,14 @@ fn version_of(state: &State) -> Zxid {
 }
 
 /// Rows 6 and 7: whether a conflict keeps the servers of a cluster with these members from serving. A disk belongs to one cluster,
-/// so a majority of the listed voters is proof against any other.
-pub fn yields_to(conflict: Conflict, members: &Membership, is_listed_voter: bool) -> bool {
+/// so a majority of the listed voters is proof against any other. `listed` is the other server's line in the file.
+pub fn yields_to(conflict: Conflict, members: &Membership, listed: Option<&ServerSpec>) -> bool {
     match conflict {
         Conflict::NewerMembership => members.voters.len() <= 1,
+        Conflict::OtherDeployment => listed.is_some() && members.voters.len() <= 1,
         Conflict::OtherCluster => {
-            is_listed_voter && (members.members.len() <= 1 || members.voters_short_of_majority() > 0)
+            listed.is_some_and(ServerSpec::votes)
+                && (members.members.len() <= 1 || members.voters_short_of_majority() > 0)
         }
     }
 }

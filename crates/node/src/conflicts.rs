@@ -10,6 +10,7 @@ use crate::{DataError, DataPaths, files};
 /// It is in the snapshot directory, so that it leaves with the data.
 pub(crate) const CONFLICTS_FILE: &str = "conflicts";
 const NEWER_MEMBERSHIP: &str = "newer-membership";
+const OTHER_DEPLOYMENT: &str = "other-deployment";
 
 impl DataPaths {
     /// # Errors
@@ -17,8 +18,11 @@ impl DataPaths {
     pub fn conflicts(&self) -> Result<Conflicts, DataError> {
         let parse = |line: &str| {
             let (server, name) = line.split_once(' ')?;
-            let conflict =
-                if name == NEWER_MEMBERSHIP { Conflict::NewerMembership } else { Conflict::OtherCluster };
+            let conflict = match name {
+                NEWER_MEMBERSHIP => Conflict::NewerMembership,
+                OTHER_DEPLOYMENT => Conflict::OtherDeployment,
+                _ => Conflict::OtherCluster,
+            };
             Some((server.parse().ok()?, conflict))
         };
         let file = self.conflicts_file();
@@ -38,6 +42,7 @@ impl DataPaths {
         let lines = conflicts.iter().map(|(server, conflict)| match conflict {
             Conflict::OtherCluster => format!("{server} other-cluster\n"),
             Conflict::NewerMembership => format!("{server} {NEWER_MEMBERSHIP}\n"),
+            Conflict::OtherDeployment => format!("{server} {OTHER_DEPLOYMENT}\n"),
         });
         Ok(files::write(&*self.disk, &self.conflicts_file(), &lines.collect::<String>())?)
     }
@@ -62,6 +67,7 @@ mod tests {
         paths.open().unwrap();
         for conflicts in [
             [(2.into(), Conflict::OtherCluster), (3.into(), Conflict::NewerMembership)].into(),
+            [(4.into(), Conflict::OtherDeployment)].into(),
             Conflicts::new(),
         ] {
             paths.store_conflicts(&conflicts).unwrap();

@@ -74,13 +74,7 @@ impl AddressBook {
             |line: &ServerSpec| has_address(line) && identity::share_address(line, &self.file[&self.own]);
         let is_together = self.is_trusted() && peer.deployment == self.stored.deployment()
             || peer.lines.get(&self.own).is_some_and(is_own);
-        // The core knows only the lines with which it has started.
-        let is_voter = self.is_unedited && self.file.get(&peer.server).is_some_and(ServerSpec::votes);
-        if !is_together && identity::yields_to(Conflict::OtherCluster, &self.stored.membership, is_voter) {
-            Conflict::OtherCluster
-        } else {
-            Conflict::NewerMembership
-        }
+        if is_together { Conflict::NewerMembership } else { Conflict::OtherDeployment }
     }
 
     fn yield_to(&mut self, peer: &Introduction, conflict: Conflict) -> Objection {
@@ -161,6 +155,7 @@ impl AddressBook {
         if !is_trusted {
             // An outdated file lacks the members that were added. They share its other addresses, unlike the original of a copy.
             return !self.file.contains_key(&peer.server)
+                && stored == addresses
                 && identity::shares_another(self.own, &peer.lines, &self.file);
         }
         // With a single line, this server cannot recognise a stranger.

@@ -274,6 +274,8 @@ fn an_added_server_counts_only_with_the_node_that_has_answered_at_its_new_addres
 #[test]
 fn a_member_that_the_file_lacks_is_dialed_when_it_calls() {
     let mut outdated = book("a b c", "a b z d");
+    outdated.met(&peer(4, "a b c w"));
+    assert_eq!(targets(&mut outdated), "b c", "a clone");
     outdated.met(&peer(4, "a b c d"));
     assert_eq!(targets(&mut outdated), "b c d");
     let mut renumbered = book("x y", "x y ?");
@@ -317,11 +319,10 @@ fn an_only_member_is_called_outdated_only_by_its_own_deployment_or_by_a_server_t
     for (file, deployment, theirs, expected) in [
         ("a y", first, "x y z", Conflict::NewerMembership),
         ("a y", relocated, "a y z", Conflict::NewerMembership),
-        ("a y", relocated, "x y z", Conflict::OtherCluster),
-        ("a y", relocated, "- y z", Conflict::OtherCluster),
-        ("0.0.0.0 y", relocated, "x y z", Conflict::OtherCluster),
-        ("p y", first, "a y z", Conflict::OtherCluster),
-        ("a", relocated, "- y z", Conflict::NewerMembership),
+        ("a y", relocated, "x y z", Conflict::OtherDeployment),
+        ("a y", relocated, "- y z", Conflict::OtherDeployment),
+        ("0.0.0.0 y", relocated, "x y z", Conflict::OtherDeployment),
+        ("p y", first, "a y z", Conflict::OtherDeployment),
     ] {
         let mut book = book(file, "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
         let peer = Introduction { deployment, lines: lines(theirs), ..later(peer(2, "x y z")) };

@@ -136,14 +136,16 @@ impl ExpansionProgress {
     }
 
     fn conflict(&self, members: &Membership, settings: &CoreSettings, peers: &Peers) -> Option<Expansion> {
-        let servers = |kind| {
+        let servers = |kinds: &[Conflict]| {
             let all = self.conflicts.iter();
-            let found =
-                all.filter(|&(&server, &it)| it == kind && yields_to(server, it, members, settings, peers));
+            let found = all.filter(|&(&server, &it)| {
+                kinds.contains(&it) && yields_to(server, it, members, settings, peers)
+            });
             Some(found.map(|(&server, _)| server).collect::<Vec<_>>()).filter(|found| !found.is_empty())
         };
-        (servers(Conflict::NewerMembership).map(Expansion::Outdated))
-            .or_else(|| servers(Conflict::OtherCluster).map(Expansion::OtherCluster))
+        (servers(&[Conflict::NewerMembership]).map(Expansion::Outdated)).or_else(|| {
+            servers(&[Conflict::OtherCluster, Conflict::OtherDeployment]).map(Expansion::OtherCluster)
+        })
     }
 
     fn discovery(&self, now: MonoTime) -> Option<Expansion> {
@@ -221,9 +223,9 @@ pub(super) fn yields_to(
     settings: &CoreSettings,
     peers: &Peers,
 ) -> bool {
+    let listed = settings.own_members.get(&server).filter(|member| member.node.is_none());
     // A server that has just joined has no members yet.
-    peers.has_own_node()
-        && identity::yields_to(conflict, members, listed_voters(settings).any(|listed| listed == server))
+    peers.has_own_node() && identity::yields_to(conflict, members, listed.map(|member| &member.spec))
 }
 
 /// Returns the commands that make the membership of a single server match its configuration.
@@ -254,7 +256,8 @@ impl Expansion {
             Expansion::OtherCluster(servers) => format!(
                 "it has data of its own, and voters in its server.N lines{} have a copy of it or belong to another \
                  cluster; to keep this data, on those servers and no others, {DISCARD}. To keep theirs, do that here. \
-                 If their lines are wrong, correct those instead. If they are gone for good, {FORGET}",
+                 If their lines are wrong, correct those and restart this server instead. If they are gone for good, \
+                 {FORGET}",
                 list(servers)
             ),
             Expansion::Outdated(servers) => format!(

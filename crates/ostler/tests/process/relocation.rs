@@ -253,48 +253,45 @@ fn a_server_starts_without_one_of_its_addresses() {
     ensemble.wait_for_mode(1, &["leader"]);
 }
 
-/// Host 1 is an only member, and host 2 its running copy. Hosts 3 and 4 are servers 2 and 3, and host 5 is another server 2.
-fn only_member_and_copy() -> Ensemble {
+#[test]
+fn an_only_member_adds_the_server_at_the_new_address_and_not_another_with_its_id() {
+    let mut ensemble = Ensemble::numbered(vec![1, 2, 2]);
+    let secret = ensemble.auth_file().with_file_name("secret");
+    fs::write(&secret, "1".repeat(40)).unwrap();
+    let setting = format!("quorum.secretFile={}", secret.display());
+    start_with(&mut ensemble, 1, &[1], &setting);
+    start_with(&mut ensemble, 2, &[1, 2], &setting);
+    ensemble.configure(3, &[1, 3].map(|id| (id, "participant")), &setting);
+    ensemble.start(3);
+    wait_for("the reconfig", || ensemble.add(1, 3, "participant"));
+    ensemble.stop(2);
+    ensemble.wait_for_mode(3, &["leader", "follower"]);
+    create(&ensemble, 3, "/voted");
+}
+
+#[test]
+fn an_only_member_with_a_wrong_line_to_its_grown_copy_serves_again_after_the_correction() {
+    // Hosts 2 to 4 are the copy, and host 5 is the original's server 2.
     let mut ensemble = Ensemble::numbered(vec![1, 1, 2, 3, 2]);
     start_with(&mut ensemble, 1, &[1], "");
     create(&ensemble, 1, "/before");
     ensemble.wait_for_secret(&[1]);
     copy(&mut ensemble, 1, 2);
-    ensemble.start_until_it_serves(1);
     start_with(&mut ensemble, 2, &[2], "");
-    ensemble
-}
-
-#[test]
-fn an_only_member_adds_the_server_at_the_new_address_and_not_another_with_its_id() {
-    let mut ensemble = only_member_and_copy();
-    for (id, hosts) in [(3, [1, 3]), (5, [1, 5])] {
-        ensemble.configure(id, &hosts.map(|id| (id, "participant")), "");
-        ensemble.start_to_join(id);
-    }
-    wait_for("the reconfig", || ensemble.add(1, 5, "participant"));
-    ensemble.stop(3);
-    create(&ensemble, 5, "/voted");
-}
-
-#[test]
-fn an_only_member_with_a_wrong_line_to_its_grown_copy_serves_again_after_the_correction() {
-    let mut ensemble = only_member_and_copy();
     for id in [3, 4] {
         ensemble.configure(id, &[2, 3, 4].map(|id| (id, "participant")), "");
         ensemble.start_to_join(id);
         ensemble.add(2, id, "participant").unwrap();
     }
-    let restart_with = |ensemble: &mut Ensemble, other: u8| {
-        ensemble.stop(1);
-        ensemble.configure(1, &[1, other].map(|id| (id, "participant")), "");
-        ensemble.start(1);
-    };
-    restart_with(&mut ensemble, 3);
+    ensemble.configure(1, &[1, 3].map(|id| (id, "participant")), "");
+    ensemble.start(1);
     ensemble.wait_for_report(1, "If their lines are wrong, correct those", true);
-    ensemble.configure(5, &[1, 5].map(|id| (id, "participant")), "");
+    for id in [1, 5] {
+        ensemble.configure(id, &[1, 5].map(|id| (id, "participant")), "");
+    }
     ensemble.start(5);
-    restart_with(&mut ensemble, 5);
+    ensemble.stop(1);
+    ensemble.start(1);
     ensemble.wait_for_mode(5, &["leader", "follower"]);
     create(&ensemble, 5, "/grown");
     assert_eq!([1, 3].map(|id| znodes(&ensemble, id)), [vec!["before", "grown"], vec!["before"]]);

@@ -39,7 +39,8 @@ def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
         shell(new, original.address, "create", "/both")
         original.stop()
         for source, server in zip(original.servers, copy.servers, strict=True):
-            shutil.copytree(source.directory / "data", server.directory / "data", ignore=shutil.ignore_patterns("*.sock"), dirs_exist_ok=True)
+            sockets = shutil.ignore_patterns("*.sock")
+            shutil.copytree(source.directory / "data", server.directory / "data", ignore=sockets, dirs_exist_ok=True)
         original.start()
         copy.start()
         members = shell(new, original.address, "get", "/zookeeper/config")

@@ -50,6 +50,8 @@ pub(super) struct Reconfiguration {
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
     accepted_at: MonoTime,
+    /// The pending change, if a server that it lacks has been seen running.
+    awaited: Option<LogIndex>,
     /// Time of the next periodic check, and the applied index at the last check.
     next_check: MonoTime,
     seen: LogIndex,
@@ -176,7 +178,7 @@ impl Reconfiguration {
         if waited > RECONFIG_TIMEOUT_MS { self.abandon(inputs) } else { Vec::new() }
     }
 
-    fn next_step(&self, members: &Membership, inputs: &Inputs<'_>) -> Step {
+    fn next_step(&mut self, members: &Membership, inputs: &Inputs<'_>) -> Step {
         let &Inputs { peers, last, now, .. } = inputs;
         let node_of = |slot| {
             let server = members.id_of(slot);
@@ -189,14 +191,13 @@ impl Reconfiguration {
         };
         let step = |awaits_absent| members.next_step(peers.own(), node_of, is_caught_up, awaits_absent);
         let is_early = self.accepted != inputs.begun() || now.since(self.accepted_at) < AWAIT_ABSENT_MS;
-        match step(is_early) {
-            Step::Wait { absent, .. }
-                if is_early && !absent.iter().any(|&slot| inputs.is_reachable(slot)) =>
-            {
-                step(false)
-            }
-            step => step,
+        let next = step(is_early);
+        let Step::Wait { absent, .. } = &next else { return next };
+        // A running server can be unreachable for a moment, as when it takes over the id of a removed one.
+        if absent.iter().any(|&slot| inputs.is_reachable(slot)) {
+            self.awaited = inputs.begun();
         }
+        if is_early && self.awaited != inputs.begun() { step(false) } else { next }
     }
 
     /// Returns `None` if servers must connect first.

@@ -96,6 +96,13 @@ fn a_new_server_learns_before_it_votes_and_votes_before_another_leaves() {
 }
 
 #[test]
+fn a_server_that_was_seen_running_is_awaited_for_five_seconds() {
+    // The announcement expires after four.
+    let steps = transcript(&[1, 2, 3, 4], |peers| peers.announce_unauthenticated(4.into(), MonoTime::ZERO));
+    assert_eq!(steps, ["0 Configure", "0 FollowLines", "5 FinishReconfig"]);
+}
+
+#[test]
 fn an_edit_does_not_begin_without_a_majority_of_its_voters_or_beside_an_old_release() {
     assert_eq!(transcript(&[1, 2, 4, 5], |_| {}), [""; 0]);
     assert_eq!(

@@ -7,16 +7,14 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from servers import Ensemble, Server
+from waiting import wait_for
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-PATIENCE_S = 120
 
 
 def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
@@ -37,6 +35,9 @@ def check(old: Path, new: Path, room: Path, *, has_reconfig: bool) -> None:
         copy = prepare("copy")
         lines = server_lines(copy.servers[0].config_file.read_text())
         shell(new, original.address, "create", "/both")
+        # In a copy, the earlier release would make a secret that it cannot deliver.
+        secrets = [server.directory / "data/ostler/quorum-secret" for server in original.servers]
+        wait_for("the secret", lambda: all(secret.exists() for secret in secrets))
         original.stop()
         for source, server in zip(original.servers, copy.servers, strict=True):
             sockets = shutil.ignore_patterns("*.sock")
@@ -64,13 +65,7 @@ def server_lines(text: str) -> set[str]:
 
 
 def wait_for_lines(program: Path, server: Server, lines: set[str]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        members = shell(program, server.address, "get", "/zookeeper/config")
-        if server_lines(members) == lines:
-            return
-        assert time.monotonic() < deadline, f"server {server.myid} of the copy serves:\n{members}"
-        time.sleep(0.2)
+    wait_for(f"{lines} on server {server.myid}", lambda: server_lines(shell(program, server.address, "get", "/zookeeper/config")) == lines)
 
 
 def znodes(program: Path, server: Server) -> set[str]:

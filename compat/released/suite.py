@@ -104,7 +104,7 @@ def run_upgrades(release: str, binary: Path, room: Path) -> list[outcomes.Case]:
 def run_upgrade(name: str, check: Callable[[Path, Path, Path], None], release: str, binary: Path, room: Path) -> outcomes.Case:
     try:
         check(upgrade.program(release), binary, room)
-    except (AssertionError, subprocess.SubprocessError, toolchain.SetupError) as error:
+    except (AssertionError, TimeoutError, subprocess.SubprocessError, toolchain.SetupError) as error:
         return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
     return outcomes.Case(name, outcomes.PASSED)
 

@@ -268,6 +268,10 @@ impl KnownServers for PeerAddressBook {
         if first != Some(self.config.server_id) || membership.pending.is_some() {
             return None;
         }
+        // The secret is sent only to stored addresses. At others, it would lock this server out.
+        if !self.book.lock().is_trusted() {
+            return None;
+        }
         let others = members.iter().filter(|(server, _)| **server != self.config.server_id);
         others.map(|(_, member)| Some(member.node?.0)).collect()
     }
@@ -396,6 +400,7 @@ pub(crate) mod tests {
         };
         assert_eq!([1, 2, 3].map(|id| agrees(id, state_with(&lines, 3))), [None, Some(vec![101, 103]), None]);
         assert_eq!(agrees(2, state_with(&lines, 2)), None, "one has not come yet");
+        assert_eq!(agrees(2, state_with(&["x:1:9:observer", "y:1:9", "z:1:9"], 3)), None, "it is a copy");
         let changing = state_with(&lines, 3);
         changing.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(7) }, None);
         assert_eq!(agrees(2, changing), None);

@@ -149,6 +149,8 @@ fn the_id_of_a_removed_server_that_still_runs_is_added_on_another_host() {
     ensemble.reconfig(1, &["--remove", "3"]).unwrap();
     start_with(&mut ensemble, 6, &[1, 2, 6], "");
     wait_for("the successor", || ensemble.add(1, 6, "participant"));
+    // A reconfig does not wait for a server that the leader has not heard of yet.
+    ensemble.wait_for_log(6, "voters=3 learners=0");
     ensemble.stop(2);
     create(&ensemble, 6, "/voted");
 }

@@ -11,6 +11,7 @@ use ostler_client::connection::ConnectError;
 use ostler_client::{AttemptError, Client, Connecting, ServerAddress, Transport};
 use ostler_tls::rustls;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Access;
@@ -109,24 +110,27 @@ impl Access {
         }
     }
 
-    /// Waits until a client that reconnects by itself is connected or has ended, and redirects its servers meanwhile.
-    pub(crate) async fn connected(&self, client: &Client) {
-        let (mut status, mut probed) = (client.status(), Vec::new());
+    /// Waits until a client that reconnects by itself is connected or has ended, and redirects its `servers` meanwhile.
+    pub(crate) async fn connected(&self, client: &Client, servers: &[ServerAddress]) {
+        let (mut status, mut probes) = (client.status(), JoinSet::new());
         loop {
             let current = status.borrow_and_update().clone();
-            let suspect = match current.problem.as_deref() {
+            let is_suspect = match current.problem.as_deref() {
                 _ if current.state.is_connected() || current.is_final => return,
-                Some(AttemptError::Protocol { server, .. }) => Some(server.to_string()),
-                Some(AttemptError::Connect { server, error }) if is_garbled(error) => {
-                    Some(server.to_string())
-                }
-                _ => None,
+                Some(AttemptError::Protocol { .. }) => true,
+                Some(AttemptError::Connect { error, .. }) => is_garbled(error),
+                _ => false,
             };
-            if let Some(server) = suspect.filter(|server| !probed.contains(server)) {
-                if let Err(error) = self.redirect(&server).await {
-                    eprintln!("{server}: {error}");
+            // All at once, because the client's backoff doubles with each HTTP port that it tries.
+            if is_suspect && probes.is_empty() {
+                for server in servers {
+                    let (access, server) = (self.clone(), server.to_string());
+                    probes.spawn(async move {
+                        if let Err(error) = access.redirect(&server).await {
+                            eprintln!("{server}: {error}");
+                        }
+                    });
                 }
-                probed.push(server);
             }
             // A failed attempt wakes no receiver.
             if let Ok(Err(_)) = timeout(POLL_INTERVAL, status.changed()).await {

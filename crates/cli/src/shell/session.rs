@@ -142,8 +142,9 @@ impl Session {
     }
 
     async fn connected(access: &Access, client: &Client, servers: &str) {
+        let addresses = servers.parse().map_or_else(|_| Vec::new(), |list: ConnectString| list.servers);
         tokio::select! {
-            () = access.connected(client) => {}
+            () = access.connected(client, &addresses) => {}
             never = report_wait(client.status(), servers.to_owned()) => match never {},
         }
     }

@@ -178,7 +178,7 @@ async fn read_config(
     let options = options.read_only(true);
     let client = options.start_with(connect.servers.clone(), Default::default());
     // A timeout is detected by the state check below.
-    let _ = timeout(time_limit, access.connected(&client)).await;
+    let _ = timeout(time_limit, access.connected(&client, &connect.servers)).await;
     let status = client.status().borrow().clone();
     if !status.state.is_connected() {
         return Err((status.problem.map_or_else(|| "timed out".to_owned(), |why| why.to_string()), None));

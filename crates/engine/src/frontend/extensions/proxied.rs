@@ -285,22 +285,16 @@ impl Frontend {
 
     /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
     /// An older proxy takes that for an expired session. It closes its client at once, which can then log in again.
-    pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd) {
-        self.refuse_move_as(id, end, ENDS[end_index(end)]);
+    pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd, reason: Option<&str>) {
+        let reason = reason.unwrap_or(ENDS[end_index(end)]).into();
+        Notice::Closing { reason }.encode(self.connections[id].output.bytes());
+        self.close(id, end);
     }
 
     /// Refuses a fence. Snapshots do not mark fenced moves, so only a server with the history since `position` can blame another connection.
     pub(in crate::frontend) fn refuse_fence(&mut self, id: ConnId, position: Zxid, state: &State) {
-        if state.history_floor() > position {
-            self.refuse_move_as(id, ConnectionEnd::AttachLost, UNVERIFIED_REASON);
-        } else {
-            self.refuse_move(id, ConnectionEnd::AttachLost);
-        }
-    }
-
-    fn refuse_move_as(&mut self, id: ConnId, end: ConnectionEnd, reason: &str) {
-        Notice::Closing { reason: reason.into() }.encode(self.connections[id].output.bytes());
-        self.close(id, end);
+        let reason = (state.history_floor() > position).then_some(UNVERIFIED_REASON);
+        self.refuse_move(id, ConnectionEnd::AttachLost, reason);
     }
 
     /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.

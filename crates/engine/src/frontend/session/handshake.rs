@@ -166,7 +166,7 @@ impl Frontend {
         }
         self.lease_checks.cover(timeout_ms);
         match hello.map(|hello| self.accept_hello(id, (hello, Fence::find(payload)), request.session)) {
-            Some(Err(end @ ConnectionEnd::AuthFailed)) => return self.refuse_move(id, end),
+            Some(Err(end @ ConnectionEnd::AuthFailed)) => return self.refuse_move(id, end, None),
             Some(Err(end)) => return self.close(id, end),
             Some(Ok(())) | None => {}
         }

@@ -251,9 +251,7 @@ fn a_file_from_before_the_growth_rejoins_but_a_disk_from_then_does_not_serve() {
 #[test]
 fn a_new_ensemble_can_reuse_the_address_id_and_secret_of_a_dead_member() {
     let mut ensemble = hosts();
-    let secret = ensemble.auth_file().with_file_name("secret");
-    fs::write(&secret, "1".repeat(40)).unwrap();
-    let setting = format!("quorum.secretFile={}", secret.display());
+    let setting = ensemble.secret_setting();
     ensemble.form(&THREE, &setting);
     create(&ensemble, 1, "/old");
     ensemble.stop(3);

@@ -159,9 +159,7 @@ fn the_last_server_with_a_single_line_names_the_recovery() {
 #[test]
 fn a_server_with_the_secret_serves_before_its_reconfig_and_not_after_its_removal() {
     let mut ensemble = Ensemble::new(4);
-    let secret = ensemble.auth_file().with_file_name("secret");
-    fs::write(&secret, "1".repeat(40)).unwrap();
-    let setting = format!("quorum.secretFile={}", secret.display());
+    let setting = ensemble.secret_setting();
     ensemble.form(&[1, 2, 3], &setting);
     start_with(&mut ensemble, 4, &[1, 2, 3, 4], &setting);
     write(&ensemble, 4);

@@ -120,6 +120,13 @@ impl Ensemble {
         self.dir.path().join("auth")
     }
 
+    /// Writes a secret for the servers, and returns the line that configures it.
+    pub fn secret_setting(&self) -> String {
+        let secret = self.dir.path().join("secret");
+        std::fs::write(&secret, "1".repeat(40)).unwrap();
+        format!("quorum.secretFile={}", secret.display())
+    }
+
     pub fn server_dir(&self, id: u8) -> PathBuf {
         self.dir.path().join(format!("server-{id}"))
     }

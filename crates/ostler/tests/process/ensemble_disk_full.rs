@@ -17,9 +17,7 @@ const VALUE: [u8; 10_000] = [b'x'; 10_000];
 fn form() -> Option<Ensemble> {
     let mut ensemble = Ensemble::on_small_disks(3)?;
     // Agreeing on a secret renews the links, and a full server without links refuses writes.
-    let secret = ensemble.auth_file().with_file_name("secret");
-    std::fs::write(&secret, "s".repeat(40)).unwrap();
-    ensemble.form(&[1, 2, 3], &format!("{SETTINGS}\n{HTTP}\nquorum.secretFile={}", secret.display()));
+    ensemble.form(&[1, 2, 3], &format!("{SETTINGS}\n{HTTP}\n{}", ensemble.secret_setting()));
     Some(ensemble)
 }
 

@@ -258,9 +258,7 @@ fn a_server_starts_without_one_of_its_addresses() {
 #[test]
 fn an_only_member_adds_the_server_at_the_new_address_and_not_another_with_its_id() {
     let mut ensemble = Ensemble::numbered(vec![1, 2, 2]);
-    let secret = ensemble.auth_file().with_file_name("secret");
-    fs::write(&secret, "1".repeat(40)).unwrap();
-    let setting = format!("quorum.secretFile={}", secret.display());
+    let setting = ensemble.secret_setting();
     start_with(&mut ensemble, 1, &[1], &setting);
     start_with(&mut ensemble, 2, &[1, 2], &setting);
     ensemble.configure(3, &[1, 3].map(|id| (id, "participant")), &setting);

@@ -31,7 +31,7 @@ pub use self::introduction::{Introduction, QuorumAddress};
 use self::links::Links;
 pub(crate) use self::relocation::Verdict;
 use self::stored::Stored;
-use crate::identity::{Conflicts, SoleVoter, share_address};
+use crate::identity::{Conflict, SoleVoter, share_address};
 
 /// The core and the transport share the book. Lock the state first.
 pub type SharedAddressBook = Arc<Mutex<AddressBook>>;
@@ -78,7 +78,7 @@ pub struct AddressBook {
     is_stale: bool,
     sole_voter: Option<SoleVoter>,
     /// The conflicts that the core has not taken yet.
-    conflicts: Conflicts,
+    conflicts: Vec<(ServerId, Conflict)>,
     has_other_history: bool,
 }
 
@@ -106,7 +106,7 @@ impl AddressBook {
             targets: Targets::new(),
             is_stale: true,
             sole_voter: None,
-            conflicts: Conflicts::new(),
+            conflicts: Vec::new(),
             has_other_history: false,
         }
     }

@@ -5,7 +5,7 @@ use ostler_types::member::ServerSpec;
 use ostler_types::{ServerId, Zxid};
 
 use super::{AddressBook, Announcement, Introduction, QuorumAddress};
-use crate::identity::{self, Conflict, Conflicts};
+use crate::identity::{self, Conflict};
 
 /// The reason for refusing a peer of the same cluster. Both sides keep their data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,16 +78,12 @@ impl AddressBook {
     }
 
     fn yield_to(&mut self, peer: &Introduction, conflict: Conflict) -> Objection {
-        if conflict == Conflict::NewerMembership {
-            self.conflicts.insert(peer.server, conflict);
-            return Objection::OldCopy;
-        }
-        self.conflicts.entry(peer.server).or_insert(conflict);
-        Objection::OtherHistory
+        self.conflicts.push((peer.server, conflict));
+        if conflict == Conflict::NewerMembership { Objection::OldCopy } else { Objection::OtherHistory }
     }
 
     /// Takes the conflicts that the handshakes have shown. The core must record them.
-    pub fn take_conflicts(&mut self) -> Conflicts {
+    pub fn take_conflicts(&mut self) -> Vec<(ServerId, Conflict)> {
         std::mem::take(&mut self.conflicts)
     }
 
@@ -99,6 +95,7 @@ impl AddressBook {
     /// Records an outbound link. `address` is `None` if the peer has offered the connection.
     pub fn reached(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
         let is_offered = address.is_none();
+        self.links.answered(peer, address.clone());
         if let Some(address) = address.or_else(|| self.targets.get(&peer.server)?.first().cloned()) {
             self.links.reached(peer, address, is_offered);
         }
@@ -106,7 +103,7 @@ impl AddressBook {
 
     /// Records the answer of an empty server, like [`reached`](Self::reached).
     pub fn reached_empty(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
-        self.links.reached_empty(peer, address);
+        self.links.answered(peer, address);
     }
 
     /// Records an inbound link from the process that was reached.

@@ -11,8 +11,8 @@ pub(super) struct Links {
     outbound: BTreeMap<ServerId, Outbound>,
     /// The last process of each server that has had an inbound link.
     inbound: BTreeMap<ServerId, Introduction>,
-    /// The last empty server that has answered for each id, with its address unless it has offered the connection.
-    empty: BTreeMap<ServerId, (NodeId, Option<QuorumAddress>)>,
+    /// The last node that has answered for each id, empty or not, with its address unless it has offered the connection.
+    answers: BTreeMap<ServerId, (NodeId, Option<QuorumAddress>)>,
 }
 
 #[derive(Debug)]
@@ -28,12 +28,12 @@ impl Links {
         self.outbound.insert(peer.server, Outbound { incarnation: peer.incarnation, address, is_offered });
     }
 
-    pub(super) fn reached_empty(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
-        self.empty.insert(peer.server, (peer.node, address));
+    pub(super) fn answered(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
+        self.answers.insert(peer.server, (peer.node, address));
     }
 
-    pub(super) fn empty(&self, server: ServerId) -> Option<&(NodeId, Option<QuorumAddress>)> {
-        self.empty.get(&server)
+    pub(super) fn last_answer(&self, server: ServerId) -> Option<&(NodeId, Option<QuorumAddress>)> {
+        self.answers.get(&server)
     }
 
     pub(super) fn called(&mut self, peer: Introduction) {

@@ -101,21 +101,22 @@ impl AddressBook {
         self.follows_edits && self.links.outbound(server).is_some_and(is_new)
     }
 
-    /// Whether a node may become that of a server. One that does not call back may belong to another deployment. A server that is being
-    /// added must have answered at its new address, because others with its id may call: a removed one, or one with a wrong line.
+    /// Whether a node may become that of a server. One that does not call back may belong to another deployment. The first node of a
+    /// server must have answered at its address, because others with its id may call: a removed one, or one with a wrong line.
     pub(crate) fn confirms(&self, server: ServerId, node: NodeId) -> bool {
-        // Without trust, the new address is not dialed.
-        let added = self.stored.lines_of(server).next().filter(|_| self.is_trusted());
-        let added = added.filter(|line| has_address(line) && !self.stored.lines.contains_key(&server));
-        let (found, address) = match (self.links.caller(server), self.links.outbound(server)) {
-            (Some(caller), address) => (caller.node, address),
-            (None, Some(_)) => return false,
-            (None, None) => match self.links.empty(server).filter(|_| added.is_some()) {
-                Some((node, address)) => (*node, address.as_ref()),
-                None => return added.is_none(),
-            },
-        };
-        found == node && added.zip(address).is_none_or(|(line, address)| address.is_in(line))
+        let caller = self.links.caller(server);
+        if caller.is_none() && self.links.outbound(server).is_some() {
+            return false;
+        }
+        // Without trust, the stored address is not dialed.
+        let is_dialed = self.is_trusted() && self.stored.lines_of(server).next().is_some_and(has_address);
+        if !is_dialed || self.stored.has_node(server) {
+            return caller.is_none_or(|caller| caller.node == node);
+        }
+        let is_its_address =
+            |address| self.stored.leads_to(server, address, &self.file, |_| self.follows_edits);
+        let answer = self.links.last_answer(server);
+        answer.is_some_and(|(found, address)| *found == node && address.as_ref().is_none_or(is_its_address))
     }
 
     /// Returns a line with the address at which a link has reached this server, or the other one.

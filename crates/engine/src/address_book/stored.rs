@@ -51,6 +51,11 @@ impl Stored {
         self.lines_of(server).next().is_some()
     }
 
+    pub(super) fn has_node(&self, server: ServerId) -> bool {
+        let member = self.membership.slot_of(server).and_then(|slot| self.membership.members.get(&slot));
+        member.is_some_and(|member| member.node.is_some())
+    }
+
     /// Returns the pending line of a server if that is new, and then its present one.
     pub(super) fn lines_of(&self, server: ServerId) -> impl Iterator<Item = &ServerSpec> {
         let present = self.lines.get(&server);

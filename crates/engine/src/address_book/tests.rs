@@ -272,6 +272,22 @@ fn an_added_server_counts_only_with_the_node_that_has_answered_at_its_new_addres
 }
 
 #[test]
+fn a_removed_server_does_not_count_as_its_successor_that_has_no_node_yet() {
+    let mut members = state("a b z").membership().clone();
+    let slot = members.slot_of(3.into()).unwrap();
+    members.members.get_mut(&slot).unwrap().node = None;
+    members.voters.remove(&NodeId(3));
+    let mut book = book("a b c", "a b c");
+    book.accept();
+    book.observe(&members);
+    let confirmed = |book: &AddressBook| [3, 7].map(|node| book.confirms(3.into(), NodeId(node)));
+    link(&mut book, peer(3, "a b c"));
+    assert_eq!(confirmed(&book), [false; 2]);
+    book.reached_empty(&Introduction { node: NodeId(7), ..peer(3, "a b z") }, Some(at("z")));
+    assert_eq!(confirmed(&book), [false, true]);
+}
+
+#[test]
 fn a_member_that_the_file_lacks_is_dialed_when_it_calls() {
     let mut outdated = book("a b c", "a b z d");
     outdated.met(&peer(4, "a b c w"));
@@ -327,6 +343,6 @@ fn an_only_member_is_called_outdated_only_by_its_own_deployment_or_by_a_server_t
         let mut book = book(file, "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
         let peer = Introduction { deployment, lines: lines(theirs), ..later(peer(2, "x y z")) };
         assert!(book.check_answer(&peer, Some(&at("y")), &state).is_err());
-        assert_eq!(book.take_conflicts().pop_first(), Some((2.into(), expected)), "{file}, {theirs}");
+        assert_eq!(book.take_conflicts().pop(), Some((2.into(), expected)), "{file}, {theirs}");
     }
 }

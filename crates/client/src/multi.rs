@@ -211,7 +211,13 @@ impl<'a> Multi<'a> {
     /// # Ok(()) });
     /// ```
     pub fn check_unchanged(self, path: &str, stat: &Stat) -> Self {
-        let (path, stat) = (self.client.path(path), *stat);
+        self.check_stat(path, Stat { cversion: -1, ..*stat })
+    }
+
+    /// Like [`check_unchanged`](Self::check_unchanged), and also fails if a child has been created or deleted.
+    #[doc(hidden)]
+    pub fn check_stat(self, path: &str, stat: Stat) -> Self {
+        let path = self.client.path(path);
         self.add(path, |path| Step::CheckUnchanged { path, stat })
     }
 

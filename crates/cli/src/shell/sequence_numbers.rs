@@ -18,6 +18,8 @@ const MAX_SKIPPED: u64 = 100_000;
 const REQUEST_BYTES: usize = 32 << 10;
 /// Without the parent's Stat, a name with a higher number is taken for a timestamp.
 const LIKELY_END: u32 = 1_000_000_000;
+/// Without the parent's Stat, a name with a higher number may be any identifier, such as a telephone number.
+const CERTAIN_END: u32 = 100_000_000;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct CounterArgs {
@@ -30,6 +32,8 @@ pub(super) struct CounterArgs {
 pub(super) struct SequenceNumbers {
     args: CounterArgs,
     parents: BTreeMap<String, Parent>,
+    /// Set until the first znode, whose name the user has chosen.
+    is_at_top: bool,
 }
 
 #[derive(Default)]
@@ -44,6 +48,9 @@ struct Parent {
     sequential_children: u32,
     /// The other children that have no Stat. Among many random names, a few look sequential.
     other_children: u32,
+    /// Whether a child is known to be sequential. A guess refuses no copy.
+    is_certain: bool,
+    has_stat: bool,
 }
 
 /// Returns the low 31 bits of a znode's next sequence number. cversion is twice that number minus the number of children.
@@ -53,7 +60,7 @@ pub(crate) fn next_number(stat: &Stat) -> u32 {
 
 impl SequenceNumbers {
     pub(super) fn new(args: CounterArgs) -> SequenceNumbers {
-        SequenceNumbers { args, parents: BTreeMap::new() }
+        SequenceNumbers { args, parents: BTreeMap::new(), is_at_top: true }
     }
 
     pub(super) fn add(&mut self, path: &str, stat: Option<&Stat>) {
@@ -65,19 +72,26 @@ impl SequenceNumbers {
         if let Some(stat) = stat.filter(|stat| stat.num_children > 0 || ![0, -1].contains(&stat.cversion)) {
             self.parents.insert(
                 path.to_owned(),
-                Parent { original: next_number(stat), ..ending_at(stat.cversion.cast_unsigned()) },
+                Parent {
+                    original: next_number(stat),
+                    has_stat: true,
+                    ..ending_at(stat.cversion.cast_unsigned())
+                },
             );
         }
         let digits = &path[path.trim_end_matches(|c: char| c.is_ascii_digit()).len()..];
         let number = digits.len().checked_sub(10).and_then(|at| digits[at..].parse::<u32>().ok());
-        // Without a Stat, a longer number is more likely an id.
-        let number = number.filter(|_| stat.is_some() || digits.len() == 10);
+        let is_top = std::mem::replace(&mut self.is_at_top, false);
         let Some(parent) = parent(path) else { return };
         let parent = self.parents.entry(parent.to_owned()).or_insert_with(|| ending_at(LIKELY_END));
+        // Without a Stat, a longer number is more likely an id.
+        let number = number.filter(|_| parent.has_stat || digits.len() == 10);
         parent.children += 1;
         if let Some(number) = number.filter(|&number| number < parent.end) {
             parent.next = parent.next.max(number + 1);
             parent.sequential_children += 1;
+            let has_prefix = !path[..path.len() - digits.len()].ends_with('/');
+            parent.is_certain |= parent.has_stat || has_prefix && number < CERTAIN_END && !is_top;
         } else if stat.is_none() {
             parent.other_children += 1;
         }
@@ -103,8 +117,9 @@ impl SequenceNumbers {
         let (name, mut failures) = (format!("/{}", random_text()?), Vec::new());
         for (path, parent) in &self.parents {
             let needed = parent.children + parent.gap();
-            let left = spare.checked_sub(parent.original.saturating_sub(needed).into());
-            let next = if left.is_some() { needed.max(parent.original) } else { needed };
+            let wanted = parent.original.max(parent.children + parent.likely_gap());
+            let left = spare.checked_sub(wanted.saturating_sub(needed).into());
+            let next = if left.is_some() { wanted } else { needed };
             spare = left.unwrap_or(spare);
             let skipped = if next > parent.children {
                 skip_to(client, path, &absolute(&name, path), next).await
@@ -114,6 +129,11 @@ impl SequenceNumbers {
             match skipped {
                 Err(error) if parent.gap() > 0 => failures.push(format!("{path} ({error})")),
                 Ok(()) if left.is_some() => {}
+                _ if !parent.has_stat => {
+                    eprintln!(
+                        "warning: if the names in {path:?} are sequential, new ones may be lower than the copied ones"
+                    );
+                }
                 _ => eprintln!(
                     "warning: new sequential names in {path:?} may repeat those of the original's deleted children"
                 ),
@@ -146,6 +166,10 @@ async fn skip_to(client: &Client, parent: &str, child: &str, next: u32) -> std::
 
 impl Parent {
     fn gap(&self) -> u32 {
+        if self.is_certain { self.likely_gap() } else { 0 }
+    }
+
+    fn likely_gap(&self) -> u32 {
         if self.other_children > self.sequential_children {
             0
         } else {
@@ -161,10 +185,25 @@ mod tests {
     #[test]
     fn without_stats_a_minority_of_names_is_not_taken_for_sequential() {
         let mut numbers = SequenceNumbers::new(CounterArgs { reset_counters: false });
-        let is_accepted = ["/p/ab0987654321", "/p/ab09876543ef", "/p/cd09876543ef"].map(|path| {
+        numbers.add("/p", None);
+        let is_accepted = ["/p/ab0087654321", "/p/ab00876543ef", "/p/cd00876543ef"].map(|path| {
             numbers.add(path, None);
             numbers.check().is_ok()
         });
         assert_eq!(is_accepted, [false, false, true]);
+    }
+
+    #[test]
+    fn a_guess_refuses_no_copy() {
+        let stat = Stat::default();
+        for (paths, stat) in [
+            (&["/p", "/p/0030123456", "/p/tel-0301234567"][..], None),
+            (&["/a-1800500000000"], Some(&stat)),
+            (&["/a-0005000000"], Some(&stat)),
+        ] {
+            let mut numbers = SequenceNumbers::new(CounterArgs { reset_counters: false });
+            paths.iter().for_each(|path| numbers.add(path, stat));
+            assert!(numbers.check().is_ok(), "{paths:?}");
+        }
     }
 }

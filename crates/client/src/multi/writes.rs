@@ -72,7 +72,7 @@ impl Step<'_> {
             Step::CheckUnchanged { path, stat } => AnyWrite::Keeper(Write::CheckStat {
                 path: path.into(),
                 version: stat.version,
-                stat: Stat { mzxid: stat.mzxid, ..ANY_STAT },
+                stat: Stat { mzxid: stat.mzxid, cversion: stat.cversion, ..ANY_STAT },
             }),
         })
     }
@@ -243,7 +243,9 @@ async fn version_if_unchanged(client: &Client, path: &str, stat: &Stat) -> Resul
     let (synced, found) = (client.sync(path), client.exists(path));
     synced.await?;
     match found.await {
-        Ok(Some(found)) if found.mzxid != stat.mzxid => Ok(i32::MIN),
+        Ok(Some(found)) if found.mzxid != stat.mzxid || ![-1, found.cversion].contains(&stat.cversion) => {
+            Ok(i32::MIN)
+        }
         // If the znode is missing or unreadable, the check in the multi reports that.
         Ok(_) | Err(Error::Server { .. }) => Ok(stat.version),
         Err(error) => Err(error),

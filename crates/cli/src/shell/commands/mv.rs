@@ -7,12 +7,14 @@ use crate::shell::contents::{self, Content};
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::sequence_numbers::{CounterArgs, SequenceNumbers};
 use crate::shell::session::Session;
-use crate::shell::subtree::{Subtree, absolute};
+use crate::shell::subtree::{Subtree, absolute, relative};
 
 /// Size limit for a move, which is a single request. Servers accept up to 1 MiB.
 const MAX_BYTES: usize = 1_000 << 10;
-/// Bytes of a check (85), a create (25) and a delete (17) in a multi, without paths, data and ACL.
-const BYTES_PER_ZNODE: usize = 127;
+/// Bytes of a create (25) and a delete (17) in a multi, without paths, data and ACL.
+const BYTES_PER_ZNODE: usize = 42;
+/// Bytes of a check, without its path.
+const BYTES_PER_CHECK: usize = 85;
 
 /// Move a subtree atomically
 ///
@@ -41,8 +43,16 @@ impl Mv {
         let data_bytes = znodes.iter().map(|znode| usize::try_from(znode.stat.data_length).unwrap_or(0));
         self.limit(data_bytes.sum::<usize>() + znodes.len() * BYTES_PER_ZNODE)?;
         let contents = contents::Source::new(&client, from).read(&znodes).await?;
-        let prefixes = 2 * session.path_there(from).len() + session.path_there(to).len();
-        self.limit(contents.iter().map(|content| prefixes + Self::bytes(content)).sum())?;
+        // The version of a delete would also match a znode that was created again with other data. Its parent's Stat from the
+        // listing shows that.
+        let checked = Vec::from_iter(znodes.iter().filter(|it| it.path == from || it.stat.num_children > 0));
+        let [source, target] = [from, to].map(|path| session.path_there(path).len());
+        let check_bytes: usize =
+            checked.iter().map(|it| BYTES_PER_CHECK + source + relative(&it.path, from).len()).sum();
+        self.limit(
+            check_bytes
+                + contents.iter().map(|content| source + target + Self::bytes(content)).sum::<usize>(),
+        )?;
         let mut numbers = SequenceNumbers::new(self.counters);
         contents.iter().for_each(|content| numbers.add(&absolute(&content.path, to), content.stat.as_ref()));
         numbers.check()?;
@@ -52,10 +62,12 @@ impl Mv {
             let options = CreateOptions::new(CreateMode::Persistent).acl(acl.clone());
             multi = multi.create(&absolute(path, to), data, options);
         }
-        // The version of a delete would also match a znode that was created again with other data.
-        for Content { path, stat, .. } in contents.iter().rev() {
-            let (path, stat) = (absolute(path, from), stat.expect("a server's znodes have stats"));
-            multi = multi.check_unchanged(&path, &stat).delete(&path, Version::Any);
+        let stat = |content: &Content| content.stat.expect("a server's znodes have stats");
+        for znode in &checked {
+            multi = multi.check_stat(&znode.path, znode.stat);
+        }
+        for content in contents.iter().rev() {
+            multi = multi.delete(&absolute(&content.path, from), Version::Exactly(stat(content).version));
         }
         match multi.commit().await {
             Err(Error::Multi { index, code, .. }) if index < contents.len() => {
@@ -63,8 +75,9 @@ impl Mv {
                 Err(contents::name_missing_parent(&client, Failure::Refused { code, path }).await)
             }
             Err(Error::Multi { index, code, .. }) => {
-                let content = contents.iter().nth_back((index - contents.len()) / 2);
-                let path = absolute(content.map_or("/", |content| &content.path), from);
+                let deleted = contents.iter().rev().map(|content| absolute(&content.path, from));
+                let mut paths = checked.iter().map(|znode| znode.path.clone()).chain(deleted);
+                let path = paths.nth(index - contents.len()).unwrap_or_else(|| from.to_owned());
                 Err(match code {
                     ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode => {
                         Failure::Message(format!("{path} was modified concurrently; nothing was moved"))
@@ -81,7 +94,7 @@ impl Mv {
 
     fn bytes(content: &Content) -> usize {
         let acl: usize = content.acl.iter().map(|acl| acl.id.scheme.len() + acl.id.id.len() + 12).sum();
-        3 * content.path.len() + content.data.len() + acl + BYTES_PER_ZNODE
+        2 * content.path.len() + content.data.len() + acl + BYTES_PER_ZNODE
     }
 
     fn limit(&self, bytes: usize) -> Result<()> {

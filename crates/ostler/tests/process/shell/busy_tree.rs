@@ -141,7 +141,8 @@ fn mv_loses_no_concurrent_write() {
     {
         let tree = Tree::new(&["a old", "b"]);
         let outcome = tree.race("mv /t /u", &[(OpCode::Multi, "/u", script)]);
-        assert_eq!(outcome, (1, "/t/a was modified concurrently; nothing was moved".to_owned()));
+        let named = if script.starts_with("delete") { "/t" } else { "/t/a" };
+        assert_eq!(outcome, (1, format!("{named} was modified concurrently; nothing was moved")));
         assert_eq!(tree.run(&format!("get {path}; ls /")), "new\n[t, zookeeper]");
     }
 }

@@ -22,8 +22,8 @@ pub(crate) enum SnapshotCommand {
     List(List),
     /// Restore a snapshot or backup into the data directory of a new cluster's first server.
     ///
-    /// Accepts a file from `ostler snapshot save`, a server's .snap file, or a backup store. With a store, --at selects
-    /// any point in time. Later writes are lost although clients may have seen them, so the zxid is advanced past any
+    /// Accepts a file from `ostler snapshot save`, a server's .snap file, a snapshot of ZooKeeper, or a backup store. With a
+    /// store, --at selects any point in time. Later writes are lost although clients may have seen them, so the zxid is advanced past any
     /// value they can have seen and all sessions expire, which makes clients reload their state.
     /// docs/manual/backup.md describes the steps for an ensemble.
     ///

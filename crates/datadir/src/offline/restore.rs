@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use ostler_diagnosis::counted;
 use ostler_node::DataError;
@@ -20,7 +21,7 @@ use serde::Serialize;
 use crate::completeness::OF_A_BACKUP;
 use crate::offline::new_data::{NewData, NewDataError};
 use crate::offline::point_in_time::{Past, PastError, PastOptions, PastReport, read_past};
-use crate::offline::zookeeper::Tell;
+use crate::offline::zookeeper::{ImportedState, MigrationError, Tell, read_snapshot};
 use crate::recovery;
 
 /// Margin for clock skew, in epochs. Each leader starts a new zxid epoch, and an ensemble averages less than one
@@ -59,6 +60,9 @@ pub enum RestoreError {
     /// The file has valid checksums but invalid contents.
     #[error("{0}; nothing was written: use another snapshot, or an older one")]
     Content(DataError),
+    /// The file is a snapshot of ZooKeeper, and unusable.
+    #[error("{0}")]
+    ZooKeeper(#[from] MigrationError),
     /// The point in time cannot be read from the store.
     #[error("{0}; nothing was written")]
     Past(#[from] PastError),
@@ -104,6 +108,9 @@ pub struct RestoreReport {
     pub ended_sessions: usize,
     /// Number of ephemeral znodes deleted with the closed sessions.
     pub ended_ephemerals: usize,
+    /// Warnings about a snapshot of ZooKeeper.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// Reads and verifies a whole snapshot file.
@@ -120,6 +127,17 @@ pub fn verify_snapshot(file: &Path) -> Result<SnapshotInfo, SnapshotError> {
 /// The file or the new directory cannot be used.
 pub fn restore_snapshot(options: &RestoreOptions, progress: Tell<'_>) -> Result<RestoreReport, RestoreError> {
     refuse_existing(options)?;
+    if let Some(ImportedState { state, report }) = read_snapshot(&options.file, progress)? {
+        let written = options.file.metadata().and_then(|file| file.modified()).ok();
+        let created_ms = written
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+            .map_or(0, |it| it.as_millis() as u64);
+        let source = Source { cluster_id: 0, snapshot: options.file.clone(), created_ms, moment: None };
+        return Ok(RestoreReport {
+            notes: report.notes,
+            ..create_data_dir(state, source, options, progress)?
+        });
+    }
     let reader = SnapshotReader::open(&RealDisk, &options.file)?;
     let info = reader.info();
     let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
@@ -196,6 +214,7 @@ fn create_data_dir(
         sessions,
         ended_sessions,
         ended_ephemerals,
+        notes: Vec::new(),
     })
 }
 
@@ -254,6 +273,7 @@ impl fmt::Display for RestoreReport {
             )?;
         }
         writeln!(f, "  new zxids start after {zxid}, above any that clients have seen")?;
+        self.notes.iter().try_for_each(|note| writeln!(f, "  note: {note}"))?;
         if self.ended_sessions > 0 {
             writeln!(
                 f,
@@ -305,6 +325,7 @@ mod tests {
     #[test]
     fn a_report_uses_singular_and_plural() {
         let report = |sessions, ended_sessions| RestoreReport {
+            notes: Vec::new(),
             data_dir: "/new".into(),
             cluster_id: String::new(),
             snapshot: "/s".into(),

@@ -281,3 +281,24 @@ fn a_snapshot_that_has_failed_is_not_the_last() {
     server.wait_for_log("snapshot written");
     server.stop();
 }
+
+#[test]
+fn a_snapshot_of_zookeeper_is_restored_whatever_its_name() {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden");
+    let counts = [
+        "stopped/version-2/snapshot.25",
+        "gzip/version-2/snapshot.25.gz",
+        "snappy/version-2/snapshot.25.snappy",
+    ]
+    .map(|name| {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, bytes) = (dir.path().join("download"), std::fs::read(golden.join(name)).unwrap());
+        std::fs::write(&file, &bytes[..bytes.len() / 2]).unwrap();
+        assert_eq!(restore(&file, &dir.path().join("data"), &[]).status.code(), Some(3));
+        std::fs::write(&file, bytes).unwrap();
+        let report = json(&restore(&file, &dir.path().join("data"), &["--json"]));
+        assert!(Server::start(dir.path(), "").stop().contains("serving"));
+        report["znodes"].as_u64().unwrap()
+    });
+    assert!(counts[0] > 5 && counts == [counts[0]; 3], "{counts:?}");
+}

@@ -4,10 +4,13 @@
 //! The files are only read.
 
 use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use ostler_tree::{Imported, State};
+use ostler_zkfiles::Compression;
 use serde::Serialize;
 
 use super::client_export::{self, SeenZnode};
@@ -219,6 +222,25 @@ pub(crate) fn read_in_place(
         return Err(MigrationError::Running(source.dirs()[1].to_owned()));
     }
     build_state(Origin::ZooKeeper, replayed, data_dir).map(Some)
+}
+
+/// Reads a file if it is a snapshot of ZooKeeper, whatever its name.
+///
+/// # Errors
+/// It is one, but unusable.
+pub(crate) fn read_snapshot(
+    path: &Path,
+    progress: Tell<'_>,
+) -> Result<Option<ImportedState>, MigrationError> {
+    let mut magic = [0; 4];
+    let compression = match File::open(path).and_then(|mut file| file.read_exact(&mut magic)).map(|()| magic)
+    {
+        Ok([b'Z', b'K', b'S', b'N']) => Compression::None,
+        Ok([0x1f, 0x8b, ..]) => Compression::Gzip,
+        Ok([0x82, b'S', b'N', b'A']) => Compression::Snappy,
+        Ok(_) | Err(_) => return Ok(None),
+    };
+    build_state(Origin::ZooKeeper, replay::snapshot_alone(path, compression, progress)?, path).map(Some)
 }
 
 /// Writes the replayed state to `target`.

@@ -21,7 +21,7 @@ pub use client_export::SeenZnode;
 pub use export::{ExportOptions, ExportReport, export_zookeeper, write_snapshot};
 pub use fence::{FENCE, write_fence};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
-pub(crate) use import::{ImportedState, read_in_place};
+pub(crate) use import::{ImportedState, read_in_place, read_snapshot};
 pub use live::LiveImport;
 
 /// Callback that receives progress messages.

@@ -83,6 +83,32 @@ pub(super) fn replay(
     Ok(replay.compared())
 }
 
+/// Reads a snapshot that comes without its log, as the admin command `snapshot` sends it.
+pub(super) fn snapshot_alone(
+    path: &Path,
+    compression: Compression,
+    progress: Tell<'_>,
+) -> Result<Replayed, MigrationError> {
+    let loaded = load(path, compression, &|_| true, progress)?;
+    let Loaded { importer, written_until, newest } =
+        loaded.map_err(|problem| MigrationError::NoUsableSnapshot(vec![(path.to_owned(), problem)]))?;
+    let last =
+        Stamp { zxid: written_until.map_or(newest, |it| it.zxid.max(newest)), time_ms: clock::wall_ms() };
+    let notes = vec![
+        "ZooKeeper writes a snapshot while it serves, so it may have only a part of the writes of that time"
+            .to_owned(),
+    ];
+    Ok(Replayed {
+        importer,
+        last,
+        snapshot: None,
+        transactions: 0,
+        digest_matches: None,
+        log_end: None,
+        notes,
+    })
+}
+
 /// Whether a transaction has this number. A new leader writes a snapshot before the first one of its epoch.
 fn is_transaction(zxid: Zxid) -> bool {
     zxid.0.trailing_zeros() < 32
@@ -108,7 +134,7 @@ impl BaseState {
         let mut unusable = Vec::new();
         for (name, path) in &files.snapshots {
             match load(path, name.compression, memory, &mut *progress)? {
-                Ok((importer, written_until)) => {
+                Ok(Loaded { importer, written_until, .. }) => {
                     let skipped = |(file, problem): &(PathBuf, SnapshotProblem)| {
                         format!("skipped {}: {problem}", file.display())
                     };
@@ -131,7 +157,12 @@ impl BaseState {
     }
 }
 
-type Loaded = (Importer, Option<TreeDigest>);
+struct Loaded {
+    importer: Importer,
+    written_until: Option<TreeDigest>,
+    /// The highest zxid in a Stat.
+    newest: Zxid,
+}
 
 /// Reads a snapshot. Corruption is the inner error, which callers skip; failure to open the file or a lack of
 /// memory is the outer one.
@@ -144,7 +175,7 @@ fn load(
     let file = File::open(path).map_err(io_error("open", path))?;
     let input = decompress(compression, BufReader::with_capacity(1 << 20, file));
     let mut importer = Importer::new(ostler_platform::random::random_id());
-    let mut admitted = Ok(());
+    let (mut admitted, mut newest) = (Ok(()), Zxid::ZERO);
     let read = || -> Result<Option<TreeDigest>, SnapshotProblem> {
         let mut reader = SnapshotReader::open(input)?;
         let mut entries = 0;
@@ -160,6 +191,7 @@ fn load(
                 Some(Entry::Session { id, timeout_ms }) => open_session(&mut importer, id, timeout_ms),
                 Some(Entry::Acl { id, list }) => importer.acl(id, list),
                 Some(Entry::Znode(znode)) => {
+                    newest = newest.max(znode.stat.czxid).max(znode.stat.mzxid).max(znode.stat.pzxid);
                     importer.znode(&znode.path, znode.data, znode.acl, &znode.stat)?;
                 }
                 None => return Ok(reader.digest()),
@@ -167,7 +199,7 @@ fn load(
         }
     };
     let read = read();
-    admitted.map(|()| read.map(|digest| (importer, digest)))
+    admitted.map(|()| read.map(|written_until| Loaded { importer, written_until, newest }))
 }
 
 /// Asks for the memory to add this footprint, and as much again for the overhead of the allocator and the indexes.

@@ -37,5 +37,5 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "ostler.fullname" . }}
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ .Release.Namespace | quote }}
 {{- end }}

@@ -12,7 +12,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.job.storageClass }}
-  storageClassName: {{ . }}
+  storageClassName: {{ . | quote }}
   {{- end }}
   resources:
     requests:
@@ -104,14 +104,14 @@ spec:
                 claimName: {{ $name }}-backup
             - name: super-user
               secret:
-                secretName: {{ $secret }}
+                secretName: {{ $secret | quote }}
                 defaultMode: 0440
             {{- if not (include "ostler.plain" .) }}
             - name: tmp
               emptyDir: {}
             - name: tls
               secret:
-                secretName: {{ .Values.tls.client.secret }}
+                secretName: {{ .Values.tls.client.secret | quote }}
                 defaultMode: 0440
             {{- end }}
 {{- end }}

@@ -41,7 +41,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ . | quote }}
       {{- end }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
@@ -99,7 +99,7 @@ spec:
           {{- with .Values.backup.secret }}
           envFrom:
             - secretRef:
-                name: {{ . }}
+                name: {{ . | quote }}
           {{- end }}
           ports:
             {{- if include "ostler.plain" . }}
@@ -181,19 +181,19 @@ spec:
         {{- with .Values.superUser.secret }}
         - name: super-user
           secret:
-            secretName: {{ . }}
+            secretName: {{ . | quote }}
             defaultMode: 0440
         {{- end }}
         {{- with .Values.tls.client.secret }}
         - name: tls-client
           secret:
-            secretName: {{ . }}
+            secretName: {{ . | quote }}
             defaultMode: 0440
         {{- end }}
         {{- with .Values.tls.quorum.secret }}
         - name: tls-quorum
           secret:
-            secretName: {{ . }}
+            secretName: {{ . | quote }}
             defaultMode: 0440
         {{- end }}
         {{- with .Values.extraVolumes }}
@@ -240,7 +240,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:

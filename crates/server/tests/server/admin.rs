@@ -167,7 +167,13 @@ async fn a_snapshot_is_a_backup_for_the_super_user_and_is_audited() {
         for (method, name) in [("GET", "snapshot"), ("POST", "restore")] {
             let refused = ask(method, name, authorization);
             let expected = json!({"command": name, "error": error});
-            assert_eq!((refused.status, refused.json()), (status, expected), "{authorization}");
+            let mut json = refused.json();
+            let remedy = json.as_object_mut().unwrap().remove("remedy").unwrap_or_default().to_string();
+            assert_eq!(
+                remedy.contains("super user") && remedy.contains("ostler snapshot save"),
+                status == 403
+            );
+            assert_eq!((refused.status, json), (status, expected), "{authorization}");
         }
     }
     let restore = ask("POST", "rest", "digest super:test");

@@ -334,7 +334,11 @@ fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiEr
         {
             (StatusCode::UNAUTHORIZED, "Not authenticated")
         }
-        Some(_) => (StatusCode::FORBIDDEN, "Not authorized"),
+        Some(_) => {
+            let remedy = "log in as the super user, because rights on / do not cover the znodes below it. On a server's machine, \
+                          `ostler snapshot save` needs no password";
+            return reply::refuse_with_remedy(StatusCode::FORBIDDEN, name, "Not authorized", remedy);
+        }
     };
     refuse(status, name, text)
 }

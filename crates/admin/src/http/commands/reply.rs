@@ -42,6 +42,11 @@ pub(super) fn refuse(status: StatusCode, command: &str, error: &str) -> Response
     write(status, Reply { fields: NoFields {}, command, error: Some(error) })
 }
 
+/// Like [`refuse`], with a field that ZooKeeper lacks.
+pub(super) fn refuse_with_remedy(status: StatusCode, command: &str, error: &str, remedy: &str) -> Response {
+    write(status, Reply { fields: serde_json::json!({"remedy": remedy}), command, error: Some(error) })
+}
+
 /// Writes the body of an [`answer`] whose only field is a map, and takes the map's entries as they are written.
 pub(super) fn write_map<K: Serialize, V: Serialize>(
     out: impl io::Write,

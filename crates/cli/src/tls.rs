@@ -140,9 +140,16 @@ fn revoke(args: &RevokeArgs) -> Result<()> {
     let mut sets = all_sets(&folder, &args.dir, &args.names)?;
     sets.retain(|set| args.names.contains(&set.name));
     let authority = folder.authority()?;
-    let file = folder.revoke(&authority, &sets)?;
+    let (file, own) = (folder.revoke(&authority, &sets)?, authority.issued().info()?);
+    for set in sets.iter().filter(|set| !set.is_complete(&own)) {
+        eprintln!(
+            "warning: if a release before 0.6.0 has renewed {}, its earlier keys are not revoked, because that release kept no \
+             record of them. To end their access, rotate the CA: see docs/manual/credentials.md",
+            set.name
+        );
+    }
     if args.json {
-        let mut report = report(&folder, &sets, authority.issued().info()?.ends);
+        let mut report = report(&folder, &sets, own.ends);
         report["file"] = json!(file);
         return print(&format!("{report}\n"));
     }

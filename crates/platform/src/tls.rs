@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use ostler_tls::{Loaded, Stores, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
-pub use self::keys::{KeySet, Keys};
+pub use self::keys::{KeySet, Keys, damaged_revocations};
 pub use self::presented::{Assessment, PeerCertificate};
 
 /// Interval between checks of the files.
@@ -100,6 +100,9 @@ impl Certificates {
 impl Audience {
     /// Describes a [regression](Stores::regression) for these peers.
     pub fn regression(self, new: &Stores, old: &Stores, hosts: &[String]) -> Option<String> {
+        if let Some(cause) = new.refusal_of_all().filter(|_| old.refusal_of_all().is_none()) {
+            return Some(cause);
+        }
         if self != Audience::Servers && new.has_unrelated_trust(old) {
             let remedy = "add the new authority first, and remove the old one afterwards";
             return Some(format!(

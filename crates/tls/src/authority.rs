@@ -12,11 +12,11 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 
-use crate::certificate::{self, CertificateInfo};
+use crate::certificate::{self, CertificateInfo, Signer};
 use crate::error::{Problem, TlsError};
-use crate::revoked::Revoked;
+use crate::revoked::Lists;
 use crate::secret::Secret;
-use crate::store::StoreFile;
+use crate::store::{StoreFile, read_file};
 
 /// New certificates are backdated by this much to tolerate clock skew.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
@@ -104,7 +104,7 @@ impl Authority {
     }
 
     fn others_in(&self, stores: &[StoreFile]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let all = stores.iter().map(StoreFile::trusted).collect::<Result<Vec<_>, _>>()?;
+        let all = stores.iter().map(|store| store.trusted(&mut Vec::new())).collect::<Result<Vec<_>, _>>()?;
         Ok(all.into_iter().flatten().filter(|der| *der != self.certificate).collect())
     }
 
@@ -112,10 +112,11 @@ impl Authority {
     /// while the authority is valid.
     #[doc(hidden)]
     pub fn revoke(&self, key_stores: &[StoreFile], earlier: Option<&Path>) -> Result<String, TlsError> {
+        let read = |path| Lists::parse(&read_file(path)?).map_err(|problem| problem.at(path));
         let mut serials: BTreeSet<_> =
-            earlier.map(Revoked::read).transpose()?.unwrap_or_default().serial_numbers().collect();
+            earlier.map(read).transpose()?.unwrap_or_default().serial_numbers().collect();
         for der in self.others_in(key_stores)? {
-            serials.insert(certificate::parse(&der).map_err(rustls::Error::from)?.raw_serial().to_vec());
+            serials.insert(certificate::parse(&der).map_err(rustls::Error::from)?.serial.to_bytes_be());
         }
         let now = OffsetDateTime::from(SystemTime::now() - CLOCK_SKEW);
         let entry = |serial: Vec<u8>| RevokedCertParams {
@@ -124,13 +125,14 @@ impl Authority {
             reason_code: None,
             invalidity_date: None,
         };
+        let key_id = Signer::of(&certificate::parse(&self.certificate).map_err(rustls::Error::from)?).key_id;
         let list = CertificateRevocationListParams {
             this_update: now,
             next_update: self.issued().info()?.ends.into(),
             crl_number: (serials.len() as u64).into(),
             issuing_distribution_point: None,
             revoked_certs: serials.into_iter().map(entry).collect(),
-            key_identifier_method: KeyIdMethod::Sha256,
+            key_identifier_method: key_id.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
         };
         Ok(pem("X509 CRL", list.signed_by(&self.issuer).map_err(generation_error)?.der()))
     }

@@ -1,15 +1,21 @@
 //! Certificate parsing.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use rustls::CertificateError;
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
+use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
+use crate::error::one_line;
+use crate::signature::Signed;
 use crate::{identity, names};
 
 /// Summary of a certificate, for display.
@@ -65,6 +71,66 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'
 /// Returns the certificate's public key in the form needed for signature checks.
 pub(crate) fn public_key(certificate: &X509Certificate<'_>) -> SubjectPublicKeyInfoDer<'static> {
     SubjectPublicKeyInfoDer::from(certificate.public_key().raw.to_vec())
+}
+
+/// An authority, as far as that is needed to find what it has signed.
+#[derive(Clone, Debug)]
+pub(crate) struct Signer {
+    /// For messages.
+    pub(crate) subject: String,
+    /// As [`comparable_name`] gives it.
+    pub(crate) name: String,
+    pub(crate) key: SubjectPublicKeyInfoDer<'static>,
+    pub(crate) key_id: Option<Vec<u8>>,
+}
+
+impl Signer {
+    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Signer {
+        let key_id = certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+            _ => None,
+        });
+        Signer {
+            subject: one_line(&identity::name(certificate.subject())),
+            name: comparable_name(certificate.subject()),
+            key: public_key(certificate),
+            key_id,
+        }
+    }
+
+    pub(crate) fn is_named(&self, name: &X509Name<'_>) -> bool {
+        self.name == comparable_name(name)
+    }
+
+    /// Returns `None` if the signature cannot be checked.
+    pub(crate) fn has_signed(
+        &self,
+        certificate: &X509Certificate<'_>,
+        algorithms: &WebPkiSupportedAlgorithms,
+    ) -> Option<bool> {
+        Signed::certificate(certificate).is_by(&self.key, algorithms)
+    }
+}
+
+/// Returns a name without what tools change when they copy it: the order of its parts, their string types, case and spacing.
+pub(crate) fn comparable_name(name: &X509Name<'_>) -> String {
+    let part = |part: &AttributeTypeAndValue<'_>| {
+        // A BMPString has zeros between its letters.
+        let text = String::from_utf8_lossy(part.attr_value().data).replace('\0', "").to_lowercase();
+        format!("{}={}\0", part.attr_type().to_id_string(), Vec::from_iter(text.split_whitespace()).join(" "))
+    };
+    BTreeSet::from_iter(name.iter_attributes().map(part)).into_iter().collect()
+}
+
+/// Returns a short hash of these values, in hexadecimal.
+pub(crate) fn fingerprint<'a>(values: impl IntoIterator<Item = &'a [u8]>) -> String {
+    let add = |hash: Sha256, value: &[u8]| {
+        hash.chain_update((value.len() as u64).to_be_bytes()).chain_update(value)
+    };
+    values.into_iter().fold(Sha256::new(), add).finalize()[..12]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// Checks that `now` is within the validity period, using rustls's error types.

@@ -1,5 +1,7 @@
 //! DER tag and length encoding.
 
+use x509_parser::asn1_rs::{Any, FromDer};
+
 pub(crate) const SEQUENCE: u8 = 0x30;
 
 /// Returns the contents of a value, without its tag and length.
@@ -7,6 +9,14 @@ pub(crate) fn inside(value: &[u8]) -> Option<&[u8]> {
     let length = *value.get(1)?;
     let more = if length < 0x80 { 0 } else { usize::from(length & 0x7f) };
     value.get(2 + more..)
+}
+
+/// Returns the values that follow each other in `contents`, with their tags and lengths, up to the first that is malformed.
+pub(crate) fn values(mut contents: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (rest, _) = Any::from_der(contents).ok()?;
+        contents.split_off(..contents.len() - rest.len())
+    })
 }
 
 /// Encodes a value from `parts`, which must total less than 4 GiB.

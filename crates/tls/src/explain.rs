@@ -80,7 +80,7 @@ fn not_accepted(error: &CertificateError, peer: &str, trust_store: &str) -> Stri
              an authority in the trust store {trust_store} may have been recreated under its old name"
         ),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. } => format!(
-            "{whose} or one in its chain has an unsupported signature or key type, such as SHA-1, RSA with 1024 bits or P-521; \
+            "{whose} or one in its chain has an unsupported signature or key type, such as SHA-1 or RSA with 1024 bits; \
              reissue it with SHA-256 and RSA with 2048 bits or P-256"
         ),
         CertificateError::Revoked => format!("{whose} has been revoked"),

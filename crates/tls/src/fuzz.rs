@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
-use crate::revoked::Revoked;
+use crate::p521::any_signing_key;
+use crate::revoked::{Lists, Revoked};
 use crate::store::Contents;
 use crate::trust::{Purpose, Trust};
 use crate::{CertificateInfo, is_for_client, suites, x509_id};
@@ -18,16 +18,17 @@ pub fn store(bytes: &[u8], password: &str) {
         peer(certificate, &trusted, &[]);
     }
     if let Ok((key, chain)) = contents.own_key() {
-        assert!(any_supported_type(&key).is_ok() && CertificateInfo::read(&chain[0]).is_ok());
+        assert!(any_signing_key(&key).is_ok() && CertificateInfo::read(&chain[0]).is_ok());
     }
 }
 
 /// Verifies a peer's certificate against this trust store and these revocation lists.
 pub fn peer(certificate: &[u8], trusted: &[CertificateDer<'static>], revoked: &[u8]) {
     let certificate = CertificateDer::from(certificate);
-    let provider = suites::provider(&[], &mut Vec::new()).expect("nothing is set");
-    let revoked = Revoked::parse(revoked).unwrap_or_default();
-    let trust = Trust::new(trusted.to_vec(), revoked, provider.signature_verification_algorithms);
+    let algorithms = suites::cryptography().signature_verification_algorithms;
+    let lists = Lists::parse(revoked).unwrap_or_default();
+    let revoked = |signers: &[&CertificateDer<'_>]| Revoked::new(lists, signers, &algorithms);
+    let Ok(trust) = Trust::new(trusted.to_vec(), revoked, algorithms) else { return };
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_800_000_000));
     for purpose in [Purpose::CLIENT, Purpose::SERVER] {
         if trust.check(&certificate, trusted, purpose, now).is_ok() {

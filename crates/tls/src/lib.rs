@@ -44,8 +44,10 @@ mod error;
 mod explain;
 #[doc(hidden)]
 pub mod fuzz;
+mod hello;
 mod identity;
 mod names;
+mod p521;
 mod reload;
 mod resumption;
 mod revoked;
@@ -62,6 +64,7 @@ pub use certificate::CertificateInfo;
 pub use config::{ClientAuth, Loaded, TlsSettings};
 pub use error::{Problem, TlsError};
 pub use explain::{Side, explain, explain_closed};
+pub use hello::ClientHello;
 pub use identity::x509_id;
 pub use names::{host_names, is_for_client, is_for_host, may_be_server};
 pub use reload::{Reloader, hash_files};

@@ -66,17 +66,34 @@ impl StoreFile {
     }
 
     /// The certificates to trust, at least one.
-    pub(crate) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        self.contents()?.trusted().map_err(|problem| problem.at(&self.path))
+    pub(crate) fn trusted(
+        &self,
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let mut contents = self.contents()?;
+        contents.ignored.dedup();
+        warnings.extend(contents.ignored.iter().map(|part| format!("{}: {part}", self.path.display())));
+        contents.trusted().map_err(|problem| problem.at(&self.path))
     }
 
     fn contents(&self) -> Result<Contents, TlsError> {
-        let password = self.password.read()?;
-        Contents::parse(&read_file(&self.path)?, password.reveal()).map_err(|problem| match problem {
-            Problem::WrongPassword if password == Secret::default() => {
+        let (password, bytes) = (self.password.read()?, read_file(&self.path)?);
+        let trimmed = password.reveal().trim();
+        Contents::parse(&bytes, password.reveal()).map_err(|problem| match (problem, &self.password) {
+            (Problem::WrongPassword, _) if password == Secret::default() => {
                 Problem::PasswordMissing.at(&self.path)
             }
-            other => other.at(&self.path),
+            (Problem::WrongPassword, Password::File(file))
+                if trimmed != password.reveal() && Contents::parse(&bytes, trimmed).is_ok() =>
+            {
+                let remedy = "remove the spaces and empty lines around it";
+                Problem::Unsupported {
+                    what: "wrong password, because white space counts as a part of it",
+                    remedy,
+                }
+                .at(file)
+            }
+            (other, _) => other.at(&self.path),
         })
     }
 }
@@ -88,6 +105,8 @@ pub(crate) struct Contents {
     /// All certificates, including the trusted ones.
     certificates: Vec<CertificateDer<'static>>,
     trusted: Vec<CertificateDer<'static>>,
+    /// Describes the parts that ZooKeeper ignores too, although they were meant to count.
+    ignored: Vec<String>,
 }
 
 impl Contents {
@@ -134,7 +153,7 @@ impl Contents {
             _ => {
                 let all = vec![CertificateDer::from(bytes.to_vec())];
                 certificate::parse(&all[0]).map_err(|_| unknown_format())?;
-                Ok(Self { keys: Vec::new(), certificates: all.clone(), trusted: all })
+                Ok(Self { certificates: all.clone(), trusted: all, ..Self::default() })
             }
         }
     }

@@ -2,12 +2,12 @@
 
 mod checks;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
@@ -15,6 +15,8 @@ use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use crate::certificate::{self, CertificateInfo};
 use crate::config::{ClientAuth, Loaded, TlsSettings};
 use crate::error::{Problem, TlsError, one_line};
+use crate::hello::ClientHello;
+use crate::p521::any_signing_key;
 use crate::resumption;
 use crate::revoked::Revoked;
 use crate::secret::{Password, exposed};
@@ -33,6 +35,9 @@ pub struct Stores {
     own: Option<OwnKey>,
     trust: Option<Arc<Trust>>,
     warnings: Vec<String>,
+    /// Made on first use.
+    hello: Arc<OnceLock<ClientHello>>,
+    fingerprints: Arc<OnceLock<[String; 2]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -63,22 +68,27 @@ impl TlsSettings {
 
     fn trust(&self, provider: &CryptoProvider, warnings: &mut Vec<String>) -> Result<Arc<Trust>, TlsError> {
         let store = self.trust_store.as_ref().ok_or_else(no_trust_store)?;
-        let mut revoked = Revoked::default();
-        if let Some(path) = &self.revoked {
-            revoked = Revoked::read(path)?;
-            if let Some(due) = revoked.due.filter(|due| *due < SystemTime::now()) {
-                warnings.push(format!(
-                    "{}: the certificate revocation list is out of date: an update was due on {}",
-                    path.display(),
-                    certificate::day(due)
-                ));
-            }
-        }
         if let Password::File(path) = &store.password {
             warn_if_exposed(path, "the password of the trust store", warnings);
         }
-        Ok(Arc::new(Trust::new(store.trusted()?, revoked, provider.signature_verification_algorithms)))
+        let trusted = store.trusted(warnings)?;
+        warnings.retain(|warning| {
+            !warning.ends_with(pem::HAS_LIST) || self.revoked.as_ref() != Some(&store.path)
+        });
+        load_trust(trusted, self.revoked.as_deref(), provider)
     }
+}
+
+fn load_trust(
+    trusted: Vec<CertificateDer<'static>>,
+    lists: Option<&Path>,
+    provider: &CryptoProvider,
+) -> Result<Arc<Trust>, TlsError> {
+    let algorithms = provider.signature_verification_algorithms;
+    let revoked = |signers: &[&CertificateDer<'_>]| {
+        lists.map_or_else(|| Ok(Revoked::default()), |file| Revoked::read(file, signers, &algorithms))
+    };
+    Trust::new(trusted, revoked, algorithms).map(Arc::new)
 }
 
 impl Stores {
@@ -94,26 +104,44 @@ impl Stores {
             settings.trust(&provider, &mut Vec::new()).ok()
         };
         let own = settings.key_store.as_ref().map(|store| own_key(store, &mut warnings)).transpose()?;
-        Ok(Stores { settings: settings.clone(), provider, versions, own, trust, warnings })
+        let (settings, hello, fingerprints) = (settings.clone(), Arc::default(), Arc::default());
+        Ok(Stores { settings, provider, versions, own, trust, warnings, hello, fingerprints })
     }
 
     /// Fails if a PEM file ends inside a section. A start ignores such a rest, but a running server has the complete contents.
     pub fn require_complete(files: &[PathBuf]) -> Result<(), TlsError> {
-        let is_truncated =
-            |file: &&PathBuf| file.is_file() && read_file(file).is_ok_and(|bytes| pem::is_truncated(&bytes));
-        files.iter().find(is_truncated).map_or(Ok(()), |file| {
-            Err(Problem::Damaged("it is truncated; copy the file again".to_owned()).at(file))
-        })
+        let truncation = |file: &PathBuf| {
+            let bytes = file.is_file().then(|| read_file(file).ok()).flatten()?;
+            let end = pem::skipped(&bytes).into_iter().find(|it| matches!(it, pem::Skipped::Truncated(_)))?;
+            Some(Problem::Damaged(end.to_string()).at(file))
+        };
+        files.iter().find_map(truncation).map_or(Ok(()), Err)
     }
 
     /// Returns these stores with the revocation lists of another file.
     pub fn with_revocations(&self, file: &Path) -> Result<Stores, TlsError> {
-        Stores::require_complete(&[file.to_owned()])?;
-        let revoked = Revoked::read(file)?;
-        Ok(Stores {
-            trust: self.trust.as_ref().map(|trust| Arc::new(trust.with_revoked(revoked))),
-            ..self.clone()
-        })
+        let trust =
+            self.trust.as_ref().map(|_| load_trust(self.trusted().to_vec(), Some(file), &self.provider));
+        let settings = TlsSettings { revoked: Some(file.to_owned()), ..self.settings.clone() };
+        Ok(Stores { settings, trust: trust.transpose()?, fingerprints: Arc::default(), ..self.clone() })
+    }
+
+    /// Describes the revocation lists that are overdue or may not apply.
+    pub fn revocation_warnings(&self) -> Vec<String> {
+        let Some((trust, file)) = self.trust.as_ref().zip(self.settings.revoked.as_ref()) else {
+            return Vec::new();
+        };
+        trust.revoked.warnings().iter().map(|warning| format!("{}: {warning}", file.display())).collect()
+    }
+
+    /// Returns one value for the trusted certificates and one for the revoked ones, with which servers can compare them.
+    pub fn fingerprints(&self) -> Option<&[String; 2]> {
+        let trust = self.trust.as_ref()?;
+        let trusted = || BTreeSet::from_iter(trust.certificates.iter().map(AsRef::as_ref));
+        Some(
+            self.fingerprints
+                .get_or_init(|| [certificate::fingerprint(trusted()), trust.revoked.fingerprint()]),
+        )
     }
 
     pub fn trusted(&self) -> &[CertificateDer<'static>] {
@@ -145,6 +173,12 @@ impl Stores {
     }
 
     pub fn server(&self) -> Result<Loaded<ServerConfig>, TlsError> {
+        let mut loaded = self.loaded(self.server_config()?);
+        loaded.warnings.extend(self.refusal_of_all());
+        Ok(loaded)
+    }
+
+    fn server_config(&self) -> Result<ServerConfig, TlsError> {
         let own = self.own.as_ref().ok_or_else(no_key_store)?;
         let builder = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&self.versions)
@@ -159,7 +193,7 @@ impl Stores {
         // A resolver, since `with_single_cert` refuses certificates of version 1.
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone())));
         resumption::enable(&mut config, own.ends)?;
-        Ok(self.loaded(config))
+        Ok(config)
     }
 
     pub fn client(&self) -> Result<Loaded<ClientConfig>, TlsError> {
@@ -182,7 +216,8 @@ impl Stores {
 
     fn loaded<C>(&self, config: C) -> Loaded<C> {
         let (certificate, ends) = self.own.as_ref().map(|own| (own.certificate.clone(), own.ends)).unzip();
-        Loaded { config: Arc::new(config), certificate, ends, warnings: self.warnings.clone() }
+        let warnings = [self.warnings.clone(), self.revocation_warnings()].concat();
+        Loaded { config: Arc::new(config), certificate, ends, warnings }
     }
 }
 
@@ -207,7 +242,7 @@ fn own_key(store: &StoreFile, warnings: &mut Vec<String>) -> Result<OwnKey, TlsE
     let others = chain.iter().skip(1).filter_map(|certificate| CertificateInfo::read(certificate).ok());
     let ends = others.map(|other| other.ends).fold(certificate.ends, SystemTime::min);
     // `CertifiedKey::from_der` refuses certificates of version 1.
-    let key = CertifiedKey::new(chain, any_supported_type(&key)?);
+    let key = CertifiedKey::new(chain, any_signing_key(&key)?);
     if let Some(reason) = certificate.out_of_date(SystemTime::now()) {
         warnings.push(format!(
             "{}: the certificate of {} {reason}",

@@ -8,6 +8,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedCipherSuite, SupportedProtocolVersion};
 
 use crate::error::TlsError;
+use crate::p521;
 
 /// Insecure protocols that Java recognizes and rustls does not support.
 const OLD_PROTOCOLS: [&str; 5] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2", "SSLv2Hello"];
@@ -50,7 +51,11 @@ pub fn cryptography() -> CryptoProvider {
     // Omit P-384, which is slow and which rustls would prefer. Java and OpenSSL support it but send a key share for
     // another group, so selecting it costs a second round trip.
     let kx_groups = vec![X25519, SECP256R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }
+    CryptoProvider {
+        kx_groups,
+        signature_verification_algorithms: *p521::ALGORITHMS,
+        ..ring::default_provider()
+    }
 }
 
 /// Returns the provider restricted to the named cipher suites, if any, in that order. Suites that rustls lacks (CBC,

@@ -35,22 +35,26 @@ pub(crate) struct Trust {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// Certificates of the trust store that may sign others.
     authorities: Vec<TrustAnchor<'static>>,
-    revoked: Revoked,
+    pub(crate) revoked: Revoked,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trust {
-    pub(crate) fn new(
+    /// `revoked` gets the certificates that may sign others.
+    pub(crate) fn new<E>(
         certificates: Vec<CertificateDer<'static>>,
-        revoked: Revoked,
+        revoked: impl FnOnce(&[&CertificateDer<'_>]) -> Result<Revoked, E>,
         algorithms: WebPkiSupportedAlgorithms,
-    ) -> Self {
-        let authorities = certificates
+    ) -> Result<Self, E> {
+        let is_authority =
+            |der: &&CertificateDer<'_>| certificate::parse(der).is_ok_and(|it| may_sign(&it, &algorithms));
+        let signers = Vec::from_iter(certificates.iter().filter(is_authority));
+        let revoked = revoked(&signers)?;
+        let authorities = signers
             .iter()
-            .filter(|der| certificate::parse(der).is_ok_and(|it| may_sign(&it, &algorithms)))
             .filter_map(|der| anchor_from_trusted_cert(der).ok().map(|anchor| anchor.to_owned()))
             .collect();
-        Self { certificates, authorities, revoked, algorithms }
+        Ok(Self { certificates, authorities, revoked, algorithms })
     }
 
     /// Validates a peer's certificate, given the intermediates that it sent.
@@ -62,7 +66,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = certificate::parse(der)?;
-        if self.revoked.contains(&leaf) {
+        if self.revoked.contains(&leaf, &self.algorithms) {
             return Err(CertificateError::Revoked.into());
         }
         if self.certificates.contains(der) {
@@ -80,12 +84,14 @@ impl Trust {
         check_names_are_comparable(&leaf, &path)
     }
 
-    pub(crate) fn with_revoked(&self, revoked: Revoked) -> Trust {
-        Trust::new(self.certificates.clone(), revoked, self.algorithms)
-    }
-
+    /// Whether a chain has a revoked certificate, without which a handshake would not accept it.
     pub(crate) fn revokes(&self, chain: &[CertificateDer<'_>]) -> bool {
-        chain.iter().any(|der| certificate::parse(der).is_ok_and(|it| self.revoked.contains(&it)))
+        let is_listed =
+            |der| certificate::parse(der).is_ok_and(|it| self.revoked.contains(&it, &self.algorithms));
+        let is_refused = |purpose| self.check(&chain[0], &chain[1..], purpose, UnixTime::now()).is_err();
+        !self.revoked.is_empty()
+            && chain.iter().any(is_listed)
+            && [Purpose::CLIENT, Purpose::SERVER].into_iter().all(is_refused)
     }
 
     /// Returns the trusted authority that has signed a certificate. If it was renewed with the same key, that is the one that ends last.
@@ -129,7 +135,7 @@ impl Trust {
     fn check_authorities(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         let revoked = path.intermediate_certificates().any(|authority| {
             let der = authority.der();
-            certificate::parse(&der).map_or(true, |it| self.revoked.contains(&it))
+            certificate::parse(&der).map_or(true, |it| self.revoked.contains(&it, &self.algorithms))
         });
         if revoked { Err(webpki::Error::CertRevoked) } else { Ok(()) }
     }

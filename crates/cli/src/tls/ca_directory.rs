@@ -28,6 +28,8 @@ use crate::random_text::random_text;
 pub(crate) const AUTHORITY: &str = "authority.pem";
 /// The certificates that `renew` has replaced. They stay valid, so `revoke` needs them.
 const SUPERSEDED: &str = ".superseded";
+/// The first certificate. Without it, a release before 0.6.0 may have replaced some that are not on record.
+const FIRST: &str = ".first";
 /// Key and certificate, in PEM.
 pub(crate) const KEYS: &str = "keys.pem";
 /// The CA certificate, in PEM.
@@ -79,6 +81,13 @@ pub(crate) struct CertificateSet {
 }
 
 impl CertificateSet {
+    /// Whether all of its certificates are on record. One that was issued together with the authority is the first.
+    pub(crate) fn is_complete(&self, authority: &CertificateInfo) -> bool {
+        let mut known = self.stores().into_iter().flat_map(|store| store.certificates().unwrap_or_default());
+        self.dir.join(FIRST).exists()
+            || known.any(|it| it.begins <= authority.begins + Duration::from_secs(1))
+    }
+
     /// Returns the files with its present and its earlier certificates.
     fn stores(&self) -> Vec<StoreFile> {
         [KEYS, SUPERSEDED]
@@ -232,6 +241,7 @@ impl CaDirectory {
         let mut files = vec![
             (KEYS, issued.pem().reveal().as_bytes().to_vec(), PRIVATE),
             (TRUST, authority.trust_pem().into_bytes(), PUBLIC),
+            (FIRST, issued.certificate_pem().into_bytes(), PUBLIC),
         ];
         files.extend(more);
         let make = || -> io::Result<()> {
@@ -361,5 +371,17 @@ mod tests {
 
         fs::remove_file(folder.authority_file()).unwrap();
         assert!(matches!(folder.authority_or_new(), Err(CertificateError::NoAuthority { .. })));
+    }
+
+    #[test]
+    fn a_renewal_without_a_record_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folder, authority) = folder(&dir);
+        let (set, own) =
+            (folder.add_client(&authority, "app", DAY).unwrap(), authority.issued().info().unwrap());
+        let older = CertificateInfo { begins: own.begins - DAY, ..own };
+        assert!(set.is_complete(&older));
+        fs::remove_file(set.dir.join(FIRST)).unwrap();
+        assert!(!set.is_complete(&older) && set.is_complete(&set.info));
     }
 }

@@ -1,13 +1,14 @@
 //! The stores for one audience: those in use, and those on the disk.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ostler_tls::rustls::pki_types::CertificateDer;
 use ostler_tls::rustls::{ClientConfig, ServerConfig};
-use ostler_tls::{CertificateInfo, Loaded, Stores, TlsError, TlsSettings};
+use ostler_tls::{CertificateInfo, ClientHello, Loaded, Stores, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
 use super::presented::{PeerCertificate, Presented};
@@ -53,6 +54,8 @@ pub struct Keys {
     /// Held throughout a reload, which waits for files and for other servers. No handshake needs it.
     files: Mutex<Files>,
     presented: Presented,
+    /// One first message for each different offer among the open connections.
+    hellos: Mutex<HashMap<u64, Weak<ClientHello>>>,
     dial_failure: Mutex<Option<(String, Instant)>>,
 }
 
@@ -74,6 +77,7 @@ impl Keys {
             pending: Mutex::default(),
             files: Mutex::new(Files { settings: settings.clone(), watch, failure: None }),
             presented: Presented::default(),
+            hellos: Mutex::default(),
             dial_failure: Mutex::default(),
         })
     }
@@ -109,6 +113,22 @@ impl Keys {
         self.presented.all()
     }
 
+    /// Registers the first bytes of a connection, which keeps the result.
+    pub fn register_hello(&self, bytes: &[u8]) -> Option<Arc<ClientHello>> {
+        let offer = ClientHello::offer_in(bytes)?;
+        let mut all = self.hellos.lock();
+        all.get(&offer).and_then(Weak::upgrade).or_else(|| {
+            let new = Arc::new(ClientHello(bytes.to_vec()));
+            all.insert(offer, Arc::downgrade(&new));
+            Some(new)
+        })
+    }
+
+    /// Returns the different first messages of the open connections.
+    pub fn hellos(&self) -> Vec<Arc<ClientHello>> {
+        self.hellos.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
     pub fn dial_failed(&self, cause: &str) {
         *self.dial_failure.lock() = Some((cause.to_owned(), Instant::now()));
     }
@@ -134,8 +154,12 @@ impl Keys {
         }
         if let Some(new) = self.pending() {
             let old = self.current();
-            *failure = refusal(&new.stores, &old.stores);
+            *failure =
+                damaged_revocations(&new.stores, &old.stores).or_else(|| refusal(&new.stores, &old.stores));
             if failure.is_none() {
+                if let Some((missing, _)) = new.stores.missing_revocations(&old.stores) {
+                    tracing::warn!("{missing}");
+                }
                 log_loaded(&new.accepting, self.reloaded());
                 *self.current.lock() = new;
                 *self.pending.lock() = None;
@@ -145,6 +169,7 @@ impl Keys {
         if let Some(file) = settings.revoked.as_ref().filter(|_| has_changed && failure.is_some())
             && let Ok(mixed) =
                 self.current().stores.with_revocations(file).and_then(|it| KeySet::new(self.audience, it))
+            && mixed.stores.missing_revocations(&self.current().stores).is_none()
         {
             *self.current.lock() = mixed;
         }
@@ -154,6 +179,7 @@ impl Keys {
                 self.audience
             );
         }
+        self.hellos.lock().retain(|_, hello| hello.strong_count() > 0);
         self.presented.assess(&self.current().stores);
         failure.clone()
     }
@@ -165,4 +191,9 @@ impl Keys {
             Audience::Https => "new HTTPS connections use the new key and trust stores",
         }
     }
+}
+
+/// Returns the cause if damage to a file seems to readmit revoked certificates.
+pub fn damaged_revocations(new: &Stores, old: &Stores) -> Option<String> {
+    new.missing_revocations(old).filter(|&(_, may_be_damaged)| may_be_damaged).map(|(cause, _)| cause)
 }

@@ -38,6 +38,10 @@ impl PeerCertificate {
         self.is_revoked.load(Ordering::Relaxed)
     }
 
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.chain
+    }
+
     pub fn peer(&self) -> SocketAddr {
         *self.peer.lock()
     }

@@ -125,3 +125,16 @@ fn a_truncated_or_unrelated_trust_store_is_not_used() {
         assert!(host.reload().concat().contains(cause), "{cause}");
     }
 }
+
+#[test]
+fn a_list_is_not_replaced_by_one_that_cannot_be_verified() {
+    let (host, other) = (Host::new(&[Audience::Clients]), Authority::new("Old", DAY).unwrap());
+    let lost = StoreFile::new(host.write("a", host.authority.client("a", DAY).unwrap().pem().reveal()));
+    let list = host.write("revoked.pem", &host.authority.revoke(&[lost], None).unwrap());
+    host.clients().set_revocation_file(Some(list));
+    assert_eq!(host.reload(), [""; 0]);
+    let before = host.clients().current();
+    host.write("revoked.pem", &other.revoke(&[], None).unwrap());
+    assert!(host.reload().concat().contains("no longer has a valid list of CN=Old"));
+    assert_eq!(host.clients().current().stores.fingerprints(), before.stores.fingerprints());
+}

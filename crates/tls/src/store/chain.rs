@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::SigningKey;
 use x509_parser::prelude::FromDer;
@@ -11,6 +10,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use super::{Contents, ec_key};
 use crate::certificate;
 use crate::error::Problem;
+use crate::p521::any_signing_key;
 
 /// A private key and its certificates: its own, the issuer's, and so on.
 pub(crate) type KeyAndChain = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
@@ -37,7 +37,7 @@ fn usable(
     key: PrivateKeyDer<'static>,
     certificates: &[CertificateDer<'static>],
 ) -> Option<(PrivateKeyDer<'static>, Arc<dyn SigningKey>)> {
-    if let Ok(signing) = any_supported_type(&key) {
+    if let Ok(signing) = any_signing_key(&key) {
         return Some((key, signing));
     }
     let PrivateKeyDer::Pkcs8(pkcs8) = &key else { return None };
@@ -47,7 +47,7 @@ fn usable(
         let completed = ec_key::with_public_key(pkcs8.secret_pkcs8_der(), point)?;
         let key = PrivateKeyDer::Pkcs8(completed.into());
         // ring checks that the private and public key match.
-        let signing = any_supported_type(&key).ok()?;
+        let signing = any_signing_key(&key).ok()?;
         Some((key, signing))
     })
 }
@@ -56,7 +56,7 @@ fn unsupported_key() -> Problem {
     Problem::Unsupported {
         what: "its private key is corrupt or of an unsupported type",
         // ring verifies RSA signatures of up to 8,192 bits, but signs only with these sizes (`rsa/keypair.rs`).
-        remedy: "use RSA with 2048, 3072 or 4096 bits and the exponent 65537, ECDSA with P-256 or P-384, or Ed25519",
+        remedy: "use RSA with 2048, 3072 or 4096 bits and the exponent 65537, ECDSA with P-256, P-384 or P-521, or Ed25519",
     }
 }
 

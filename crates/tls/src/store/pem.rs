@@ -7,6 +7,8 @@ use rustls::pki_types::{
 use super::{Contents, pkcs12, unknown_format};
 use crate::error::Problem;
 
+pub(crate) const HAS_LIST: &str = "its revocation list is not used; name the file in the setting crlFile too";
+
 /// Returns the sections of a file. Like Java, ignores empty lines. The library's errors are not passed on, because they quote the file.
 pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
     let text = ostler_values::text::decode(bytes);
@@ -27,11 +29,54 @@ pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
     })
 }
 
-/// Whether the last section has no end, which [`sections`] ignores.
-pub(crate) fn is_truncated(bytes: &[u8]) -> bool {
-    let has_end =
-        |section: &str| section.split_once("-----END").is_some_and(|(_, rest)| rest.contains("-----"));
-    ostler_values::text::decode(bytes).rsplit_once("-----B").is_some_and(|(_, last)| !has_end(last))
+/// Data that [`sections`] ignores, with its line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Skipped {
+    #[error("the section from line {0} on is truncated; copy the file again")]
+    Truncated(usize),
+    #[error(
+        "line {0} has binary data; convert each part of the file to PEM, with `openssl crl` or `openssl x509`"
+    )]
+    Binary(usize),
+    #[error("line {0} has Base64 outside of a section; copy the file again")]
+    Base64(usize),
+}
+
+/// Returns the damage between and after the sections. Text there is a comment.
+pub(crate) fn skipped(bytes: &[u8]) -> Vec<Skipped> {
+    const BEGIN: &str = "-----BEGIN ";
+    let is_base64 = |word: &str| {
+        word.len() >= 60
+            && word.contains(char::is_lowercase)
+            && word.contains(char::is_uppercase)
+            && word.contains(char::is_numeric)
+    };
+    let text = ostler_values::text::decode(bytes);
+    let (mut found, mut line, mut parts) = (Vec::new(), 1, text.split(BEGIN));
+    let mut outside = parts.next().unwrap_or_default();
+    loop {
+        for (number, text) in (line..).zip(outside.split('\n')) {
+            // Some Windows programs end a file with Ctrl-Z.
+            if text.contains(|c: char| c.is_ascii_control() && !c.is_whitespace() && c != '\x1a') {
+                found.push(Skipped::Binary(number));
+            } else if text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).any(is_base64) {
+                found.push(Skipped::Base64(number));
+            }
+        }
+        line += outside.matches('\n').count();
+        let Some(section) = parts.next() else { break };
+        outside = match section.split_once("-----END ").and_then(|(_, end)| end.split_once("-----")) {
+            Some((_, rest)) => rest,
+            None => {
+                found.push(Skipped::Truncated(line));
+                ""
+            }
+        };
+        line += section[..section.len() - outside.len()].matches('\n').count();
+    }
+    let last = outside.rsplit('\n').next().unwrap_or_default();
+    found.extend((!last.is_empty() && BEGIN.starts_with(last)).then_some(Skipped::Truncated(line)));
+    found
 }
 
 pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
@@ -45,9 +90,14 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
         match section.tag() {
             // The second is a legacy OpenSSL label.
             "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(CertificateDer::from(der)),
+            "X509 CRL" => contents.ignored.push(HAS_LIST.to_owned()),
+            "TRUSTED CERTIFICATE" | "PKCS7" => contents
+                .ignored
+                .push(format!("its section {} is not used; convert it to plain certificates", section.tag())),
             tag => contents.keys.extend(key(tag, der, password).transpose()?),
         }
     }
+    contents.ignored.extend(skipped(bytes).first().map(|skipped| format!("a part is not used: {skipped}")));
     contents.trusted = contents.certificates.clone();
     Ok(contents)
 }

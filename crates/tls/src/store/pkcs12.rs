@@ -18,6 +18,7 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
         keys: archive.keys.iter().map(|bag| pkcs8(bag.key.as_der())).collect(),
         certificates: archive.certs.iter().map(der).collect(),
         trusted: archive.certs.iter().filter(|bag| bag.trusted || all_count).map(der).collect(),
+        ignored: Vec::new(),
     })
 }
 

@@ -1,5 +1,6 @@
-//! Predicts the outcome of a handshake, with the checks that a handshake makes.
+//! Tries handshakes in memory. The peers' keys are not at hand, so their first message and their certificates are tried separately.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -8,7 +9,9 @@ use super::Stores;
 use crate::certificate::CertificateInfo;
 use crate::config::ClientAuth;
 use crate::explain::{Side, explain};
+use crate::hello::ClientHello;
 use crate::names::{is_for_host, may_be_server};
+use crate::suites::cryptography;
 use crate::trust::Purpose;
 
 type Chain<'a> = &'a [CertificateDer<'a>];
@@ -30,6 +33,45 @@ impl Stores {
         let error = trust.check(own, others, purpose, UnixTime::now()).err()?;
         let (text, whose) = (explain(&error, side, &self.trust_store()), format!("the {}'s", side.peer()));
         Some(text.replace(&format!("{whose} certificate"), "it").replace(&format!("{whose} own"), "this one"))
+    }
+
+    /// Returns the first message that a client with these stores sends.
+    pub fn hello(&self) -> &ClientHello {
+        self.hello.get_or_init(|| ClientHello::of(self.provider.clone(), &self.versions).unwrap_or_default())
+    }
+
+    /// Whether a server with these stores finds a protocol, a cipher suite and a signature for the sender of this message.
+    pub fn answers(&self, hello: &ClientHello) -> bool {
+        self.server_config().is_ok_and(|config| hello.refusal_by(Arc::new(config)).is_none())
+    }
+
+    /// Returns the cause and the remedy if no client at all could complete a handshake.
+    pub fn refusal_of_all(&self) -> Option<String> {
+        let any = ClientHello::of(Arc::new(cryptography()), rustls::ALL_VERSIONS).ok()?;
+        let store = self.settings.key_store.as_ref().filter(|_| !self.answers(&any))?;
+        Some(format!(
+            "{}: no TLS client can connect, because none of the enabled cipher suites fits this key; enable TLSv1.3, or a \
+             suite with ECDSA for an EC key and with RSA for an RSA key",
+            store.path.display()
+        ))
+    }
+
+    /// Describes a revocation list of the `old` stores that these lack, and says whether damage may be the cause.
+    pub fn missing_revocations(&self, old: &Stores) -> Option<(String, bool)> {
+        let (authority, is_replaced) =
+            self.trust.as_ref()?.revoked.lacks_list_of(&old.trust.as_ref()?.revoked)?;
+        let Some(file) = &self.settings.revoked else {
+            let file = old.settings.revoked.as_ref().filter(|file| file.exists())?.display();
+            return Some((
+                format!("no setting names {file} any more; restore the setting, or delete that file too"),
+                true,
+            ));
+        };
+        let text = format!(
+            "{} no longer has a valid list of {authority}; unless that is intended, copy the file again",
+            file.display()
+        );
+        Some((text, is_replaced))
     }
 
     pub fn revokes(&self, chain: Chain<'_>) -> bool {

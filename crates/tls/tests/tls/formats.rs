@@ -86,3 +86,14 @@ fn public_authorities_are_read() {
         assert!(certificates > 100, "{path}: {certificates}");
     }
 }
+
+#[test]
+fn white_space_around_a_password_is_named() {
+    let made = crate::common::TestAuthority::new();
+    for (text, is_named) in [("password \n", true), ("password\n\n", true), ("other \n", false)] {
+        let file = made.write("password", text).path;
+        let error =
+            store("modern.p12").with_password(Password::File(file)).certificates().unwrap_err().to_string();
+        assert!(error.contains("wrong password") && error.contains("white space") == is_named, "{error}");
+    }
+}

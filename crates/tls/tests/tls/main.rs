@@ -5,4 +5,5 @@ mod damage;
 mod formats;
 mod handshakes;
 mod reload;
+mod revocation;
 mod trust;

@@ -1,0 +1,184 @@
+//! Parses a file of revocation lists. Every part of it is used, or the file is refused.
+
+use std::collections::HashSet;
+use std::time::SystemTime;
+
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::CertificateDer;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::prelude::FromDer;
+use x509_parser::revocation_list::CertificateRevocationList;
+
+use crate::certificate::{self, Signer};
+use crate::error::{Problem, one_line};
+use crate::signature::Signed;
+use crate::store::pem;
+use crate::{der, identity};
+
+/// The contents of a file.
+#[derive(Debug, Default)]
+pub(crate) struct Lists {
+    pub(super) lists: Vec<List>,
+    /// Those of the lists' issuers, for authorities that are not in the trust store themselves.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+}
+
+#[derive(Debug)]
+pub(super) struct List {
+    /// Its position in the file.
+    number: usize,
+    /// Its issuer, for messages.
+    pub(super) subject: String,
+    /// As [`certificate::comparable_name`] gives it.
+    pub(super) issuer: String,
+    key_id: Option<Vec<u8>>,
+    pub(super) serials: HashSet<Box<[u8]>>,
+    due: Option<SystemTime>,
+    /// Dropped once it is checked.
+    signed: Option<Signed<'static>>,
+    /// Whether its signature could be checked with the keys of the known authorities that have its issuer's name.
+    pub(super) is_checked: bool,
+}
+
+impl Lists {
+    /// Parses one list in DER, or any number in PEM.
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Lists, Problem> {
+        let mut file = Lists::default();
+        if bytes.first() == Some(&der::SEQUENCE) {
+            file.lists.push(List::parse(bytes, 1)?);
+            return Ok(file);
+        }
+        if let Some(skipped) = pem::skipped(bytes).first() {
+            return Err(Problem::Damaged(skipped.to_string()));
+        }
+        for (number, section) in (1..).zip(pem::sections(bytes)?) {
+            match section.tag() {
+                "X509 CRL" => file.lists.push(List::parse(section.contents(), file.lists.len() + 1)?),
+                "CERTIFICATE" if certificate::parse(&section.contents().into()).is_ok() => {
+                    file.certificates.push(section.into_contents().into());
+                }
+                key if key.ends_with("PRIVATE KEY") => {}
+                _ => {
+                    return Err(Problem::Damaged(format!(
+                        "section {number} is neither a revocation list nor a certificate; remove it, or convert it with `openssl crl`"
+                    )));
+                }
+            }
+        }
+        if file.lists.is_empty() {
+            return Err(Problem::Damaged("no certificate revocation list found".to_owned()));
+        }
+        Ok(file)
+    }
+
+    pub(crate) fn serial_numbers(self) -> impl Iterator<Item = Vec<u8>> {
+        self.lists.into_iter().flat_map(|list| list.serials).map(Vec::from)
+    }
+}
+
+impl List {
+    fn parse(der: &[u8], number: usize) -> Result<List, Problem> {
+        let damaged = |cause: &str| Problem::Damaged(format!("list {number} {cause}"));
+        let list = match CertificateRevocationList::from_der(der) {
+            Ok(([], list)) => list,
+            Ok(_) => {
+                return Err(damaged(
+                    "is followed by other data; convert all lists to PEM with `openssl crl`",
+                ));
+            }
+            Err(_) => {
+                return Err(damaged("is truncated, or no certificate revocation list; copy the file again"));
+            }
+        };
+        if list.iter_revoked_certificates().count() != count_entries(list.tbs_cert_list.as_ref()) {
+            return Err(damaged("has an entry that cannot be read; issue the list again"));
+        }
+        let extensions = || list.extensions().iter();
+        if extensions().any(|it| it.critical && !is_for_one_issuer(it.parsed_extension())) {
+            return Err(Problem::Unsupported {
+                what: "contains a delta or indirect revocation list",
+                remedy: "put each authority's complete list into the file",
+            });
+        }
+        let key_id = extensions().find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(it) => Some(it.key_identifier.as_ref()?.0.to_vec()),
+            _ => None,
+        });
+        Ok(List {
+            number,
+            subject: one_line(&identity::name(list.issuer())),
+            issuer: certificate::comparable_name(list.issuer()),
+            key_id,
+            serials: list.iter_revoked_certificates().map(|it| serial(it.raw_serial()).into()).collect(),
+            due: list.next_update().map(|time| SystemTime::from(time.to_datetime())),
+            signed: Some(Signed::list(&list)),
+            is_checked: false,
+        })
+    }
+
+    fn title(&self) -> String {
+        format!("list {}, of {}", self.number, self.subject)
+    }
+
+    /// Returns the index of the key that has signed the list. Tools spell names in different ways, so all keys are tried.
+    pub(super) fn find_signer(
+        &mut self,
+        known: &[Signer],
+        algorithms: &WebPkiSupportedAlgorithms,
+    ) -> Result<Option<usize>, Problem> {
+        let signed = self.signed.take().expect("a list is checked once");
+        let (named, others): (Vec<_>, Vec<_>) =
+            known.iter().enumerate().partition(|(_, it)| it.name == self.issuer);
+        self.is_checked = signed.is_supported(algorithms);
+        for (at, signer) in named.into_iter().chain(others) {
+            match signed.is_by(&signer.key, algorithms) {
+                Some(true) => return Ok(Some(at)),
+                Some(false) if self.key_id.is_some() && self.key_id == signer.key_id => {
+                    return Err(Problem::Damaged(format!(
+                        "{}, has an invalid signature; copy the file again",
+                        self.title()
+                    )));
+                }
+                Some(false) => {}
+                None => self.is_checked &= signer.name != self.issuer,
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn unverified(&self) -> String {
+        if !self.is_checked {
+            return format!(
+                "{}, has a signature that cannot be checked, and applies by its issuer's name; sign it with SHA-256",
+                self.title()
+            );
+        }
+        format!(
+            "{}, is signed by no trusted authority, or is damaged; remove it, copy it again, or append the certificate of its \
+             intermediate authority or its signer to the file",
+            self.title()
+        )
+    }
+
+    pub(super) fn overdue(&self) -> Option<String> {
+        let due = certificate::day(self.due.filter(|due| *due < SystemTime::now())?);
+        Some(format!("{}, is out of date: an update was due on {due}; install a newer one", self.title()))
+    }
+}
+
+/// Returns a serial number without leading zeros, which some tools add or omit.
+pub(super) fn serial(raw: &[u8]) -> &[u8] {
+    &raw[raw.iter().take_while(|&&byte| byte == 0).count().min(raw.len().saturating_sub(1))..]
+}
+
+/// Counts the values in the third sequence of a list's signed part. `x509_parser` drops all entries if it cannot parse one.
+fn count_entries(signed: &[u8]) -> usize {
+    let fields = der::values(der::inside(signed).unwrap_or_default());
+    let entries = fields.filter(|field| field[0] == der::SEQUENCE).nth(2);
+    entries.and_then(der::inside).map_or(0, |entries| der::values(entries).count())
+}
+
+/// Whether a CRL with this critical extension still covers one issuer only and is complete within its scope.
+fn is_for_one_issuer(extension: &ParsedExtension<'_>) -> bool {
+    matches!(extension, ParsedExtension::IssuingDistributionPoint(point) if !point.indirect_crl)
+}

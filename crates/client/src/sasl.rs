@@ -94,8 +94,17 @@ impl Login {
     /// # Errors
     /// The file cannot be read, or has no login for a client in that section.
     pub fn from_jaas_file(path: impl AsRef<Path>, section: &str) -> Result<Login, JaasFileError> {
-        let path = path.as_ref();
-        let credentials = credentials(path, section);
+        Login::from_jaas_file_with(path.as_ref(), section, &|_property| None)
+    }
+
+    /// Like [`from_jaas_file`](Self::from_jaas_file), with the system properties that the file refers to.
+    #[doc(hidden)]
+    pub fn from_jaas_file_with(
+        path: &Path,
+        section: &str,
+        property: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Login, JaasFileError> {
+        let credentials = credentials(path, section, property);
         let credentials = credentials.map_err(|problem| JaasFileError { path: path.to_owned(), problem })?;
         Ok(Login { credentials, principal: None })
     }
@@ -150,8 +159,12 @@ impl Login {
     }
 }
 
-fn credentials(path: &Path, section: &str) -> Result<Credentials, Problem> {
-    let file = JaasFile::parse(&jaas::text(File::open(path)?)?, &|_property| None)?;
+fn credentials(
+    path: &Path,
+    section: &str,
+    property: &dyn Fn(&str) -> Option<String>,
+) -> Result<Credentials, Problem> {
+    let file = JaasFile::parse(&jaas::text(File::open(path)?)?, property)?;
     let section = file
         .section(section)
         .ok_or_else(|| Problem::NoSection { wanted: section.to_owned(), found: file.sections_found() })?;

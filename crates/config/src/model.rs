@@ -395,6 +395,20 @@ pub enum DigestAlgorithm {
     Sha384,
     /// SHA-512.
     Sha512,
+    /// SHA-512/224.
+    Sha512_224,
+    /// SHA-512/256.
+    Sha512_256,
+    /// SHA3-224.
+    Sha3_224,
+    /// SHA3-256.
+    Sha3_256,
+    /// SHA3-384.
+    Sha3_384,
+    /// SHA3-512.
+    Sha3_512,
+    /// MD5.
+    Md5,
 }
 
 /// `user:base64` of the super user. Kept out of `Debug` output, because the hash allows offline password guessing.
@@ -448,12 +462,19 @@ impl SessionTimeouts {
 
 impl DigestAlgorithm {
     /// All supported algorithms.
-    pub const ALL: [DigestAlgorithm; 5] = [
+    pub const ALL: [DigestAlgorithm; 12] = [
         DigestAlgorithm::Sha1,
         DigestAlgorithm::Sha224,
         DigestAlgorithm::Sha256,
         DigestAlgorithm::Sha384,
         DigestAlgorithm::Sha512,
+        DigestAlgorithm::Sha512_224,
+        DigestAlgorithm::Sha512_256,
+        DigestAlgorithm::Sha3_224,
+        DigestAlgorithm::Sha3_256,
+        DigestAlgorithm::Sha3_384,
+        DigestAlgorithm::Sha3_512,
+        DigestAlgorithm::Md5,
     ];
 
     /// Returns the Java name, as used in `digestAlg`.
@@ -464,11 +485,19 @@ impl DigestAlgorithm {
             DigestAlgorithm::Sha256 => "SHA-256",
             DigestAlgorithm::Sha384 => "SHA-384",
             DigestAlgorithm::Sha512 => "SHA-512",
+            DigestAlgorithm::Sha512_224 => "SHA-512/224",
+            DigestAlgorithm::Sha512_256 => "SHA-512/256",
+            DigestAlgorithm::Sha3_224 => "SHA3-224",
+            DigestAlgorithm::Sha3_256 => "SHA3-256",
+            DigestAlgorithm::Sha3_384 => "SHA3-384",
+            DigestAlgorithm::Sha3_512 => "SHA3-512",
+            DigestAlgorithm::Md5 => "MD5",
         }
     }
 
     pub(crate) fn from_name(name: &str) -> Option<DigestAlgorithm> {
         let plain = |name: &str| name.replace('-', "").to_ascii_uppercase();
+        let name = if name.eq_ignore_ascii_case("SHA") { "SHA1" } else { name };
         Self::ALL.into_iter().find(|algorithm| plain(algorithm.name()) == plain(name))
     }
 }

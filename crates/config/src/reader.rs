@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ostler_types::member::ServerSpec;
+use ostler_values::jvm_flags::JvmFlags;
 use ostler_values::properties::{self, Entry, MalformedEscape};
 use ostler_values::secrets::{self, is_secret};
 use ostler_values::{boolean, common_mistakes, duration};
@@ -85,6 +86,8 @@ pub(crate) struct Reader<'a> {
     rows_read: BTreeSet<&'static str>,
     /// Rows that are normally refused but have no effect in this configuration.
     harmless: BTreeSet<&'static str>,
+    /// A JAAS file may refer to these.
+    pub(crate) jvm_flags: JvmFlags,
 }
 
 impl<'a> Reader<'a> {
@@ -99,6 +102,7 @@ impl<'a> Reader<'a> {
             notes: Vec::new(),
             rows_read: BTreeSet::new(),
             harmless: BTreeSet::new(),
+            jvm_flags: JvmFlags::default(),
         };
         for given in all {
             reader.add(given);
@@ -151,11 +155,15 @@ impl<'a> Reader<'a> {
         let name = name.to_owned();
         // As in ZooKeeper, the file overrides a property.
         if given.origin == Origin::Property
-            && self
-                .given
-                .get(&name)
-                .is_some_and(|other| !matches!(other.origin, Origin::Property | Origin::BuiltIn))
+            && let Some(other) = self.given.get(&name)
+            && !matches!(other.origin, Origin::Property | Origin::BuiltIn)
         {
+            let is_about_access = ["ssl", "auth", "acl", "jaas", "4lw"]
+                .iter()
+                .any(|word| name.to_ascii_lowercase().contains(word));
+            if is_about_access && other.value != given.value {
+                self.note_at(other.origin, format!("{name} overrides the value of its -D option"));
+            }
             return;
         }
         // Invalid admin server settings never prevent startup.
@@ -234,6 +242,8 @@ impl<'a> Reader<'a> {
             let mut text = format!("{}: unknown setting, ignored", printable(&given.key));
             if let Some(near) = table::suggest(&given.key) {
                 text.push_str(&format!("; did you mean {near}?"));
+            } else if given.origin == Origin::Property && self.given.contains_key("ostler.jaasFile") {
+                text.push_str(" unless the JAAS file refers to it");
             }
             self.note_at(given.origin, text);
         }

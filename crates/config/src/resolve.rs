@@ -49,8 +49,9 @@ pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Opti
     let client = client_address(reader, ensemble.as_ref().map(Option::as_ref)).ok();
     let read_only_mode = reader.system_switch("readonlymode.enabled");
     let secure = secure_address(reader);
-    let tls = tls::resolve(reader, secure.as_ref().is_ok_and(Option::is_some));
-    let listen = listen(reader, client, secure.ok());
+    let has_plaintext_port = client.as_ref().is_some_and(Option::is_some);
+    let tls = tls::resolve(reader, secure.as_ref().is_ok_and(Option::is_some), has_plaintext_port);
+    let listen = listen(reader, client, secure.ok().map(|address| address.filter(|_| tls.is_some())));
     let data = data(reader);
     let sessions = sessions(reader);
     let requests = requests(reader);

@@ -303,7 +303,16 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
         "ssl.quorum.ciphersuites",
         "ostler.ssl.quorum.crlFile",
     ];
-    let QuorumSecurity { secret_file, logins, has_tls, is_unified, tls, names, from_any_address } = quorum;
+    let QuorumSecurity {
+        secret_file,
+        logins,
+        optional_logins,
+        has_tls,
+        is_unified,
+        tls,
+        names,
+        from_any_address,
+    } = quorum;
     let ids: Vec<_> = from_any_address.iter().map(ToString::to_string).collect();
     let NameChecks { connecting, accepting, looks_up, fips_mode } = names;
     let check = |check: &NameCheck| match check {
@@ -315,7 +324,7 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
     all.extend([
         ("quorum.secretFile", json!(secret_file)),
         ("quorum.acceptFromAnyAddress", json!((!ids.is_empty()).then(|| ids.join(",")))),
-        ("quorum.auth.enableSasl", json!(logins.is_some())),
+        ("quorum.auth.enableSasl", json!(logins.is_some() || optional_logins.is_some())),
         ("quorum.auth.learnerRequireSasl", json!(logins.is_some())),
         ("quorum.auth.serverRequireSasl", json!(logins.is_some())),
         (
@@ -382,6 +391,7 @@ fn store_settings(settings: &TlsSettings, names: StoreNames) -> Vec<(&'static st
 fn sasl_settings(sasl: Option<&SaslConfig>) -> Vec<(&'static str, Value)> {
     let Some(SaslConfig {
         jaas_file,
+        jvm_flags: _,
         section,
         super_password,
         super_users,

@@ -1,12 +1,18 @@
 //! The identities of a connection (semantics, "ACLs") and client authentication.
 
+mod failed_resumes;
+
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ostler_sasl::{Credential, Mechanism};
 use ostler_tree::acl::AclList;
 use ostler_types::{AuthId, Perms, java};
+
+pub use self::failed_resumes::FailedResumes;
+pub(crate) use self::failed_resumes::Resume;
 
 /// The hash of the `digest` scheme (`zookeeper.DigestAuthenticationProvider.digestAlg`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,6 +28,20 @@ pub enum DigestAlgorithm {
     Sha384,
     /// SHA-512.
     Sha512,
+    /// SHA-512/224.
+    Sha512_224,
+    /// SHA-512/256.
+    Sha512_256,
+    /// SHA3-224.
+    Sha3_224,
+    /// SHA3-256.
+    Sha3_256,
+    /// SHA3-384.
+    Sha3_384,
+    /// SHA3-512.
+    Sha3_512,
+    /// MD5.
+    Md5,
 }
 
 /// Authentication settings. Does not implement `Debug`, because the super user's hash must not be printed.
@@ -44,6 +64,8 @@ pub struct AuthSettings {
     /// Users besides the super user who may read session records (`ostler.admins`). This is the ACL of
     /// /zookeeper/ostler.
     pub admins: AclList,
+    /// The clients that do not get such an identity with these settings.
+    pub failed_resumes: Arc<FailedResumes>,
 }
 
 /// Settings for SASL authentication.
@@ -67,6 +89,7 @@ impl Default for AuthSettings {
             sasl: None,
             required: Vec::new(),
             admins: Vec::new().into(),
+            failed_resumes: Arc::default(),
         }
     }
 }
@@ -152,6 +175,13 @@ impl AuthSettings {
             DigestAlgorithm::Sha256 => digest_id::<sha2::Sha256>(credentials),
             DigestAlgorithm::Sha384 => digest_id::<sha2::Sha384>(credentials),
             DigestAlgorithm::Sha512 => digest_id::<sha2::Sha512>(credentials),
+            DigestAlgorithm::Sha512_224 => digest_id::<sha2::Sha512_224>(credentials),
+            DigestAlgorithm::Sha512_256 => digest_id::<sha2::Sha512_256>(credentials),
+            DigestAlgorithm::Sha3_224 => digest_id::<sha3::Sha3_224>(credentials),
+            DigestAlgorithm::Sha3_256 => digest_id::<sha3::Sha3_256>(credentials),
+            DigestAlgorithm::Sha3_384 => digest_id::<sha3::Sha3_384>(credentials),
+            DigestAlgorithm::Sha3_512 => digest_id::<sha3::Sha3_512>(credentials),
+            DigestAlgorithm::Md5 => digest_id::<md5::Md5>(credentials),
         }
     }
 }
@@ -183,6 +213,13 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+
+    #[test]
+    fn sha3_has_the_hash_of_openssl() {
+        let settings =
+            AuthSettings { digest_algorithm: DigestAlgorithm::Sha3_256, ..AuthSettings::default() };
+        assert_eq!(settings.digest_id(b"a:b").id, "a:ejvga8z66+WtMLJrmlP4mB2ikyi0ZnEdX7dJ2QqhVbg=");
+    }
 
     #[test]
     fn a_password_that_is_not_utf8_has_the_hashes_of_java_and_of_the_first_release() {

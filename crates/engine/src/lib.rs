@@ -32,7 +32,9 @@ mod shared;
 mod stalls;
 
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
-pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, hash_secret, peer_id};
+pub use auth::{
+    AuthSettings, DigestAlgorithm, FailedResumes, SaslSettings, address_identity, hash_secret, peer_id,
+};
 pub use codec::batch::{ProposalSizes, Proposals};
 pub use codec::command::{CommandError, membership_context, parse_membership_context};
 #[cfg(feature = "simulation")]

@@ -210,7 +210,7 @@ pub(crate) struct ServeOptions {
     #[arg(long)]
     pub(crate) print_config: bool,
     /// With --print-config: do not load the key stores, the JAAS file and the quorum secret.
-    #[arg(long, requires = "print_config")]
+    #[arg(long, visible_alias = "skip-files", requires = "print_config")]
     pub(crate) settings_only: bool,
     /// If the file is invalid, print its data directory and client addresses. For the probes of zkServer.sh.
     #[arg(long, hide = true, requires = "print_config")]

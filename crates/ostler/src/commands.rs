@@ -165,7 +165,7 @@ fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
         }
         Err(error) => {
             eprintln!(
-                "ostler: the server could not start: {error}\nIf the files are on another machine, add --settings-only."
+                "ostler: the server could not start: {error}\nIf the files are on another machine, add --skip-files (--settings-only)."
             );
             Exit::Usage
         }

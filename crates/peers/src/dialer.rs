@@ -100,6 +100,8 @@ pub(crate) struct OutboundConnection {
     macs: Option<[Mac; 2]>,
     /// Set if the peer has no secret and accepts one.
     wants_secret: bool,
+    /// Set if one side awaits the ensemble's secret, and the link must be replaced then.
+    is_provisional: bool,
 }
 
 impl OutboundConnection {
@@ -221,7 +223,16 @@ impl Dialer {
     /// Sends until the link is lost.
     async fn link(&mut self, connection: OutboundConnection, macs: [Option<Mac>; 2]) -> Attempt {
         let OutboundConnection {
-            stream, address, name, route, hello, version, standing, wants_secret, ..
+            stream,
+            address,
+            name,
+            route,
+            hello,
+            version,
+            standing,
+            wants_secret,
+            is_provisional,
+            ..
         } = connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
         if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
@@ -247,7 +258,7 @@ impl Dialer {
         let mut found_at = self.target.borrow().clone();
         let end = tokio::select! {
             end = self.send(&link.queue, stream, macs, (&mut linked, &name), &standing) => Some(end),
-            () = self.wait_for_shared_secret(), if !is_proven => None,
+            () = self.wait_for_shared_secret(), if is_provisional => None,
             () = self.wait_until_moved(&mut found_at) => Some(LinkEnd::Moved),
             () = self.wait_for_listed_process(&name) => Some(LinkEnd::Moved),
         };
@@ -410,13 +421,13 @@ impl Dialer {
         loop {
             let mut changed = pin!(self.shared.trust.changed.notified());
             changed.as_mut().enable();
-            if self.shared.trust.secrets().is_empty() {
+            if !self.shared.trust.has_own() {
                 changed.await;
                 continue;
             }
             let target = self.target.borrow().clone();
             let connection = connect_like_link(&self.shared, &target, Purpose::Link).await;
-            if connection.is_ok_and(|connection| connection.is_proven()) {
+            if connection.is_ok_and(|connection| !connection.is_provisional) {
                 return;
             }
             tokio::time::sleep(pause.next()).await;
@@ -745,16 +756,16 @@ async fn greet(
         }
         _ => (Route::Dialed, true, source == AddressSource::Membership),
     };
-    if let Some(secret) = common {
-        if may_confirm_secret {
-            shared.confirmed(secret, hello.from.cluster_id);
-        }
-    } else if may_receive_secret && let Some((key, secret)) = wanted.zip(shared.trust.secret_to_deliver()) {
+    if may_receive_secret && let Some((key, secret)) = wanted.zip(shared.trust.secret_to_deliver()) {
         let message =
             transcript.encrypt_secret(&secret, key).map_err(|error| handshake_error(error.into()))?;
         tracing::info!(server = server_id.get(), %address, "sending the ensemble's secret to a server that has none");
         handshake::confirm(&mut stream, &message).await.map_err(handshake_error)?;
         return Err(DialError::SecretSent { address });
+    } else if let Some(secret) = common {
+        if may_confirm_secret {
+            shared.confirmed(secret, hello.from.cluster_id);
+        }
     } else {
         shared.trust.admit_unproven(&mine, &hello, shown.as_ref()).map_err(refuse)?;
     }
@@ -778,6 +789,8 @@ async fn greet(
             .map(|_| common.map_or_else(Transcript::no_confirmation, |secret| transcript.confirm(secret))),
         macs: common.map(|secret| transcript.macs(secret)),
         wants_secret: wanted.is_some(),
+        is_provisional: common.is_none()
+            || shared.trust.is_provisional(common) && (wanted.is_some() || shared.trust.wants()),
     })
 }
 

@@ -34,6 +34,7 @@ pub struct Peers {
     pub(crate) links: Arc<Links>,
     addresses: Vec<SocketAddr>,
     secrets: crate::SharedSecrets,
+    optional_secrets: crate::SharedSecrets,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -41,6 +42,11 @@ impl Peers {
     /// The secrets that this server shares with the others.
     pub fn secrets(&self) -> crate::SharedSecrets {
         self.secrets.clone()
+    }
+
+    /// The secrets that it proves, but does not require.
+    pub fn optional_secrets(&self) -> crate::SharedSecrets {
+        self.optional_secrets.clone()
     }
 
     /// Starts the transport on these listeners. Dialing begins with [`Peers::set_targets`].
@@ -63,7 +69,8 @@ impl Peers {
     ) -> io::Result<Peers> {
         check(&myself.members);
         let trust = Trust::new(settings.secrets.clone(), settings.versions)?;
-        let secrets = trust.shared.clone();
+        let (secrets, optional_secrets) =
+            (trust.shared.clone(), crate::SharedSecrets::of(&settings.secrets.optional));
         let is_open = !trust.is_required() && settings.tls.as_ref().is_none_or(|tls| !tls.is_closed);
         let tls_handshaker = TlsHandshaker::start(settings.tls.clone())?;
         listeners.iter().try_for_each(|listener| listener.set_nonblocking(true))?;
@@ -106,7 +113,7 @@ impl Peers {
                  write everything; they agree on one as soon as all members are connected at once"
             );
         }
-        Ok(Peers { commands, links, addresses, secrets, thread: Some(thread) })
+        Ok(Peers { commands, links, addresses, secrets, optional_secrets, thread: Some(thread) })
     }
 
     /// Returns the listen addresses, with the ports that the system chose.

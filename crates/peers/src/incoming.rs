@@ -299,15 +299,12 @@ async fn accept_handshake(
     let mut answer = Greeting::Answer { hello: mine, version, standing }.encode();
     let mut macs = [None, None];
     if shown.is_some() {
-        let wants = common.is_none() && shared.trust.wants();
+        let wants = shared.trust.is_provisional(common) && shared.trust.wants();
         let ephemeral_key = proof::append_answer_proof(&mut answer, &payload, common, wants)?;
         handshake::send_greeting(stream, &answer).await?;
         let message = handshake::read_confirmation(stream, frames).await?;
         let transcript = Transcript::new(&payload, &answer);
-        if let Some(secret) = common {
-            if !transcript.is_confirmed(secret, &message) {
-                return Err(HandshakeError::NotConfirmed);
-            }
+        if let Some(secret) = common.filter(|secret| transcript.is_confirmed(secret, &message)) {
             macs = transcript.macs(secret).map(Some);
         } else if let Some(secret) =
             ephemeral_key.and_then(|ephemeral_key| transcript.decrypt_secret(&message, ephemeral_key))
@@ -316,6 +313,8 @@ async fn accept_handshake(
             // Dial the sender to confirm that the secret is the ensemble's.
             shared.wake_dialer(hello.from.server_id);
             return Ok(None);
+        } else if common.is_some() {
+            return Err(HandshakeError::NotConfirmed);
         }
     } else {
         handshake::send_greeting(stream, &answer).await?;

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 use crate::hello::{Hello, Refusal, RefusalCode, Versions};
-use crate::proof::Proofs;
+use crate::proof::{MAX_SECRETS, Proofs};
 use crate::secret::Secret;
 
 /// First protocol version in which servers prove the ensemble's secret.
@@ -28,6 +28,8 @@ const MAX_UNCONFIRMED: usize = 4;
 pub struct Secrets {
     /// The secrets from `quorum.secretFile`, newest first.
     pub configured: Vec<Secret>,
+    /// Secrets that other servers may require, while this one does not. They do not replace a generated one.
+    pub optional: Vec<Secret>,
     /// Directory for the secret that the servers generate themselves. `None` disables that secret.
     pub directory: Option<PathBuf>,
 }
@@ -38,10 +40,14 @@ pub struct SharedSecrets(Arc<RwLock<Vec<Secret>>>);
 
 impl SharedSecrets {
     /// Returns the secrets that a server would have after a start.
-    pub fn load(Secrets { configured, directory }: &Secrets) -> io::Result<SharedSecrets> {
+    pub fn load(Secrets { configured, directory, .. }: &Secrets) -> io::Result<SharedSecrets> {
         let shared = SharedSecrets::default();
         shared.set(configured, directory.as_deref().map(Secret::load).transpose()?.flatten().as_ref());
         Ok(shared)
+    }
+
+    pub fn of(secrets: &[Secret]) -> SharedSecrets {
+        SharedSecrets(Arc::new(RwLock::new(secrets.to_vec())))
     }
 
     /// Returns the HMAC-SHA-256 of `message` under each secret, the preferred one first. The message must start with a label that no
@@ -62,6 +68,7 @@ impl SharedSecrets {
 pub(crate) struct Trust {
     supports_proofs: bool,
     configured: Vec<Secret>,
+    optional: Vec<Secret>,
     directory: Option<PathBuf>,
     known: RefCell<TrustState>,
     pub shared: SharedSecrets,
@@ -89,13 +96,14 @@ struct UnconfirmedSecret {
 impl Trust {
     pub fn new(secrets: Secrets, versions: Versions) -> io::Result<Trust> {
         let supports_proofs = versions.newest >= PROOF_VERSION;
-        let Secrets { configured, directory } = if supports_proofs { secrets } else { Secrets::default() };
+        let Secrets { configured, optional, directory } =
+            if supports_proofs { secrets } else { Secrets::default() };
         let agreed = directory.as_deref().map(Secret::load).transpose()?.flatten();
         let is_stored = agreed.is_some();
         let shared = SharedSecrets::default();
         shared.set(&configured, agreed.as_ref());
         let known = RefCell::new(TrustState { agreed, is_stored, unconfirmed: VecDeque::new() });
-        Ok(Trust { supports_proofs, configured, directory, known, shared, changed: Notify::new() })
+        Ok(Trust { supports_proofs, configured, optional, directory, known, shared, changed: Notify::new() })
     }
 
     /// Returns whether this server supports proofs. False when it emulates an older release.
@@ -117,7 +125,18 @@ impl Trust {
     pub fn secrets(&self) -> Vec<Secret> {
         let known = self.known.borrow();
         let unconfirmed = known.unconfirmed.iter().map(|unconfirmed| &unconfirmed.secret);
-        self.configured.iter().chain(&known.agreed).chain(unconfirmed).cloned().collect()
+        let all = self.configured.iter().chain(&known.agreed).chain(unconfirmed).chain(&self.optional);
+        all.take(MAX_SECRETS).cloned().collect()
+    }
+
+    /// Whether a link with this proof must be replaced when the servers get a secret of their own.
+    pub(crate) fn is_provisional(&self, proven: Option<&Secret>) -> bool {
+        proven.is_none_or(|secret| self.optional.contains(secret))
+    }
+
+    /// Whether this server has a secret that is not optional.
+    pub(crate) fn has_own(&self) -> bool {
+        self.is_required() || !self.known.borrow().unconfirmed.is_empty()
     }
 
     /// Returns the secret to deliver to members without one. Configured secrets are never delivered.
@@ -249,7 +268,7 @@ mod tests {
     /// Returns the state of a server that has no secret yet.
     fn wanting() -> (tempfile::TempDir, Trust) {
         let dir = tempfile::tempdir().unwrap();
-        let secrets = Secrets { configured: Vec::new(), directory: Some(dir.path().to_owned()) };
+        let secrets = Secrets { directory: Some(dir.path().to_owned()), ..Secrets::default() };
         (dir, Trust::new(secrets, crate::PROTOCOL).unwrap())
     }
 

@@ -28,6 +28,8 @@ pub struct TlsStream {
     output_encrypted: usize,
     has_peer_closed: bool,
     is_closing: bool,
+    /// Keeps the client's first message registered.
+    pub(crate) hello: Option<std::sync::Arc<ostler_tls::ClientHello>>,
 }
 
 /// A TLS connection with a completed handshake.
@@ -66,6 +68,7 @@ impl TlsStream {
             output_encrypted: 0,
             has_peer_closed: false,
             is_closing: false,
+            hello: None,
         })
     }
 

@@ -21,13 +21,13 @@
 //!
 //! [`Configuration`]: https://docs.oracle.com/en/java/javase/17/docs/api/java.base/javax/security/auth/login/Configuration.html
 
-mod expand;
 mod tokens;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
 
+use ostler_values::jvm_flags::expand;
 use tokens::{Token, Tokens};
 
 /// Size limit, far above any real JAAS file.
@@ -66,6 +66,8 @@ pub struct Module {
     /// Fully qualified class name.
     pub class: String,
     options: BTreeMap<String, String>,
+    /// The names that occur again, with another value.
+    repeated: Vec<String>,
 }
 
 /// A syntax error in a JAAS file.
@@ -112,6 +114,12 @@ impl JaasFile {
         self.sections.iter().find(|section| section.name == name && !section.modules.is_empty())
     }
 
+    /// Returns the [warnings](Section::warnings) of all sections.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<String> {
+        self.sections.iter().flat_map(Section::warnings).collect()
+    }
+
     pub fn section_names(&self) -> impl Iterator<Item = &str> {
         self.sections.iter().map(|section| section.name.as_str())
     }
@@ -126,6 +134,29 @@ impl JaasFile {
     pub fn sections_found(&self) -> String {
         let names: Vec<_> = self.section_names().map(|name| format!("{name:?}")).collect();
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+    }
+}
+
+impl Section {
+    /// Describes the passwords that Java accepts, but that are probably mistakes.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<String> {
+        let is_password =
+            |name: &str| name == "password" || name.starts_with("user_") || name.starts_with("old_user_");
+        let (mut warnings, mut seen) = (Vec::new(), BTreeMap::new());
+        for module in &self.modules {
+            for (name, value) in module.options().filter(|(name, _)| is_password(name)) {
+                let subject = format!("{name:?} in section {:?}", self.name);
+                let is_changed = seen.insert(name, value).is_some_and(|before| before != value);
+                if is_changed || module.repeated.iter().any(|it| it == name) {
+                    warnings.push(format!("{subject} occurs twice, and only the last counts; remove one"));
+                }
+                if value.is_empty() {
+                    warnings.push(format!("{subject} has an empty password; set one, or remove it"));
+                }
+            }
+        }
+        warnings
     }
 }
 
@@ -188,14 +219,16 @@ impl Parser<'_> {
                 ));
             }
         }
-        let mut options = BTreeMap::new();
+        let (mut options, mut repeated) = (BTreeMap::new(), Vec::new());
         loop {
             match self.tokens.next()? {
                 (_, Some(Token::Text(option))) => {
                     let value = self.value(&option)?;
-                    options.insert(option, value);
+                    let is_changed =
+                        options.insert(option.clone(), value.clone()).is_some_and(|before| before != value);
+                    repeated.extend(is_changed.then_some(option));
                 }
-                (_, Some(Token::Semicolon)) => return Ok(Module { class, options }),
+                (_, Some(Token::Semicolon)) => return Ok(Module { class, options, repeated }),
                 (line, Some(Token::Close) | None) => {
                     return Err(JaasError::new(
                         line,
@@ -220,8 +253,8 @@ impl Parser<'_> {
             "an option is written name=\"value\"; a value with spaces needs the quotes",
         )?;
         match self.tokens.next()? {
-            (line, Some(Token::Text(value))) => expand::expand(&value, self.property).map_err(|expand::Unset| {
-                let problem = format!("the value of {option:?} names a system property that is not set: write the value itself");
+            (line, Some(Token::Text(value))) => expand(&value, self.property).ok_or_else(|| {
+                let problem = format!("the value of {option:?} names a system property that is not set: set it with -D, or write the value itself");
                 JaasError::new(line, problem)
             }),
             (line, _) => Err(JaasError::new(line, format!("{option:?} has no value: write {option}=\"value\""))),

@@ -12,7 +12,7 @@ use crate::{Credential, Failure, SectionError};
 
 /// The SASL mechanism of a server. All clients use the same one, because ZooKeeper's protocol has no negotiation.
 #[derive(Clone, Debug)]
-pub struct Mechanism(Kind);
+pub struct Mechanism(Kind, Arc<[String]>);
 
 #[derive(Clone, Debug)]
 enum Kind {
@@ -74,12 +74,12 @@ impl Mechanism {
         if users.is_empty() {
             return Err(SectionError::NoUsers { section: section.name.clone() });
         }
-        Ok(Mechanism(Kind::DigestMd5(Arc::new(users))))
+        Ok(Mechanism(Kind::DigestMd5(Arc::new(users)), section.warnings().into()))
     }
 
     #[cfg(feature = "gssapi")]
     fn kerberos(section: &Section, rules: PrincipalRules) -> Result<Mechanism, SectionError> {
-        Ok(Mechanism(Kind::Gssapi(Arc::new(gssapi::server::Acceptor::new(section, rules)?))))
+        Ok(Mechanism(Kind::Gssapi(Arc::new(gssapi::server::Acceptor::new(section, rules)?)), Arc::default()))
     }
 
     #[cfg(not(feature = "gssapi"))]
@@ -120,6 +120,12 @@ impl Mechanism {
             #[cfg(feature = "gssapi")]
             Kind::Gssapi(_) => gssapi::NAME.into(),
         }
+    }
+
+    /// Returns the [warnings](Section::warnings) of its section.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> &[String] {
+        &self.1
     }
 
     /// Returns the IANA name of the mechanism.

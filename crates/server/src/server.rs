@@ -229,7 +229,7 @@ impl Server {
         ostler_platform::service_manager::follow(&waits_for);
         let web = HttpPorts::start(&config, &mut ports, &certificates, &waits_for)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
-        let access = Access { logins, audit, certificates };
+        let access = Access { logins, failed_resumes: Arc::default(), audit, certificates };
         let secure = TlsParts::new(&config, Sizes::new(&config).workers, &access)?;
         let started = clock::now();
         // Recovery holds half a segment in memory.

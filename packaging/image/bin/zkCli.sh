@@ -14,7 +14,8 @@ if [ -n "$is_image" ] && [ -z "${OSTLER_CLIENT_CONFIGURATION+set}" ]; then
     # The user of ZOO_CLIENT_USER, unless the caller names another.
     client=$(dirname "$(configuration)")/made-client.cfg
     # JVMFLAGS may name a file that has only the server's section.
-    jaas=$(client_flags | sed -n 's/.*-Djava.security.auth.login.config=\([^[:space:]]*\).*/\1/p' | tail -n 1)
+    jaas=$(with_their_files "$(client_flags)" | tr -d "\"'" |
+        sed -nE 's/.*-Djava.security.auth.login.config==?(file:)?([^[:space:]]*).*/\2/p' | tail -n 1)
     case "${CLIENT_JVMFLAGS:-} $*" in
     *-Djava.security.auth.login.config=*) ;;
     *) [ ! -r "$client" ] || grep -qsw Client "$jaas" || export OSTLER_CLIENT_CONFIGURATION="$client" ;;

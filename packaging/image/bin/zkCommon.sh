@@ -73,8 +73,20 @@ wrong() {
     mistakes=1
 }
 
+# Marks options that the JVM splits itself, in which quotes count. See crates/values/src/jvm_flags/words.rs.
+with_quotes() { [ -z "$1" ] || printf '\036 %s \036' "$1"; }
+
 # The options that a JVM would get, with $1 for those of its role. Later ones win.
-jvm_flags() { printf '%s\n' "${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} $1 ${JVMFLAGS:-} ${_JAVA_OPTIONS:-}"; }
+jvm_flags() {
+    printf '%s\n' "$(with_quotes "${JAVA_TOOL_OPTIONS:-}") $(with_quotes "${JDK_JAVA_OPTIONS:-}") $1 ${JVMFLAGS:-} $(with_quotes "${_JAVA_OPTIONS:-}")"
+}
+
+# Prints options, and the contents of the files of options that they name. For a search.
+with_their_files() {
+    printf '%s\n' "$1"
+    printf '%s\n' "$1" | tr -s ' \t' '\n\n' | tr -d "\"'" | sed -n 's/^@//p; s/^-XX:VMOptionsFile=//p' |
+        while IFS= read -r file; do [ ! -f "$file" ] || grep -sv '^[[:space:]]*#' "$file" || true; done
+}
 
 server_flags() {
     jvm_flags "${OSTLER_SERVER_JVMFLAGS:-} ${ZOO_DATADIR_AUTOCREATE_DISABLE:+-Dzookeeper.datadir.autocreate=false} ${SERVER_JVMFLAGS:-}"

@@ -29,7 +29,7 @@ use_flags_of() {
 
 # Whether the server goes on with ZooKeeper's data, as it does after a change of only the image or the archive.
 takes_over() {
-    case $OSTLER_SERVER_JVMFLAGS in *takeOverZooKeeper=*) return 1 ;; esac
+    case $(with_their_files "$OSTLER_SERVER_JVMFLAGS") in *takeOverZooKeeper=*) return 1 ;; esac
     { [ -d "$data/version-2" ] || [ -d "$old_log/version-2" ]; } && ! has_line "$config" '^[^#]*takeOverZooKeeper'
 }
 

@@ -132,7 +132,7 @@ if ! has dataLogDir && [ "$(log_directory "$data" "$ZOO_DATA_LOG_DIR")" != "$dat
     put ZOO_DATA_LOG_DIR dataLogDir "$ZOO_DATA_LOG_DIR"
 fi
 # Files for ZooKeeper 3.4, which had no list, probe with ruok. A list among the options of the JVM must not be overridden.
-if ! has '\(zookeeper\.\)\{0,1\}4lw.commands.whitelist' && ! printf '%s\n' "$flags" | grep -q 4lw.commands.whitelist; then
+if ! has '\(zookeeper\.\)\{0,1\}4lw.commands.whitelist' && ! with_their_files "$flags" | grep -q 4lw.commands.whitelist; then
     put 'the default of this image' 4lw.commands.whitelist "srvr, ruok$(! is_for_bitnami || echo ', mntr')"
 fi
 has tickTime || put ZOO_TICK_TIME tickTime 2000
@@ -169,7 +169,7 @@ set +f
 servers=$(grep -c '^server\.' "$new" || true)
 if [ "$servers" -gt 1 ] && [ -z "$number_given" ]; then say "ZOO_MY_ID is not set: this is server 1 of $servers"; fi
 # The name of a new pod may come late, and the server then waits for it.
-case "$servers $flags" in
+case "$servers $(with_their_files "$flags")" in
 [01]\ * | *electionPortBindRetry*) ;;
 *) has electionPortBindRetry || put 'the default of this image' electionPortBindRetry 0 ;;
 esac

@@ -82,7 +82,7 @@ fn parse(path: &Path, text: &[u8], flags: &JvmFlags) -> Result<ClientConfigurati
     let mut reader = Reader { path, given: BTreeMap::new(), problems: Vec::new(), warnings: Vec::new() };
     reader.add_flags(flags);
     reader.add_file(text);
-    let (tls, login) = (reader.tls(), reader.login());
+    let (tls, login) = (reader.tls(), reader.login(flags));
     let servers = reader
         .text("ostler.server")
         .and_then(|list| list.parse().map_err(|why: String| reader.invalid("ostler.server", &why)).ok());
@@ -135,7 +135,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Most unknown properties are for the JVM, or for the server that shares `JVMFLAGS`.
     fn add_flags(&mut self, flags: &JvmFlags) {
-        self.problems.extend(flags.has_joined_secret.then(|| (None, jvm_flags::JOINED.to_owned())));
+        self.problems.extend(flags.problems.iter().map(|problem| (None, problem.clone())));
         for (key, value) in
             flags.properties.iter().filter(|(key, _)| !key.contains("quorum") && !key.contains("audit"))
         {
@@ -146,7 +146,7 @@ impl Reader<'_> {
                     );
                 }
                 None if name_of(key).is_none() => {}
-                _ => self.add(Given { line: None, key: key.clone(), value: value.clone() }),
+                _ => self.add(Given { line: None, key: key.clone(), value: value.trim().to_owned() }),
             }
         }
     }
@@ -228,7 +228,7 @@ impl Reader<'_> {
         )
     }
 
-    fn login(&mut self) -> LoginSettings {
+    fn login(&mut self, flags: &JvmFlags) -> LoginSettings {
         let is_enabled = self.switch("sasl.client");
         if is_enabled == Some(false) {
             return LoginSettings::default();
@@ -240,6 +240,7 @@ impl Reader<'_> {
         }
         LoginSettings {
             jaas_file,
+            flags: flags.clone(),
             is_optional: !is_demanded && !self.is_in_file(JAAS_FILE),
             section: self.text("sasl.clientconfig"),
             principal: self.text("server.principal"),

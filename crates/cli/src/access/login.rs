@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use ostler_client::sasl::{JaasFileError, Login};
 use ostler_client::{Connecting, ServerAddress, Transport};
+use ostler_values::jvm_flags::JvmFlags;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct LoginSettings {
     pub(super) jaas_file: Option<PathBuf>,
+    /// The properties to which that file may refer.
+    pub(super) flags: JvmFlags,
     /// Set if a property names the file. `JVMFLAGS` often has the server's, and zkCli then goes on without a login.
     pub(super) is_optional: bool,
     /// Defaults to `Client`.
@@ -26,7 +29,8 @@ impl LoginSettings {
         transport: &Arc<dyn Transport>,
     ) -> Result<Option<Arc<dyn Transport>>, JaasFileError> {
         let Some(file) = &self.jaas_file else { return Ok(None) };
-        match Login::from_jaas_file(file, self.section.as_deref().unwrap_or("Client")) {
+        let section = self.section.as_deref().unwrap_or("Client");
+        match Login::from_jaas_file_with(file, section, &|name| self.flags.property(name)) {
             Ok(login) => {
                 Ok(Some(Arc::new(LoggingIn { settings: self.clone(), login, transport: transport.clone() })))
             }

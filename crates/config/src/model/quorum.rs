@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use ostler_tls::TlsSettings;
 use ostler_types::ServerId;
+use ostler_values::jvm_flags::JvmFlags;
 
 /// Security settings for connections between servers.
 #[derive(Clone, Debug, PartialEq)]
@@ -13,6 +14,8 @@ pub struct QuorumSecurity {
     pub secret_file: Option<PathBuf>,
     /// `quorum.auth.*`: user names and passwords that authenticate servers if there is no `secret_file`.
     pub logins: Option<QuorumLogins>,
+    /// The same while `quorum.auth.serverRequireSasl` is off. They link this server with those on which it is still on.
+    pub optional_logins: Option<QuorumLogins>,
     /// `sslQuorum`: connect to peers with TLS, and refuse plaintext unless `is_unified`. Implies a key store.
     pub has_tls: bool,
     /// `portUnification`: accept both TLS and plaintext from peers, regardless of `has_tls`.
@@ -30,6 +33,8 @@ pub struct QuorumSecurity {
 pub struct QuorumLogins {
     /// `ostler.jaasFile`.
     pub jaas_file: PathBuf,
+    /// The properties to which that file may refer.
+    pub jvm_flags: JvmFlags,
     /// JAAS section with this server's credentials.
     pub learner: String,
     /// JAAS section with the credentials of all servers that may connect.

@@ -3,11 +3,15 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use ostler_values::jvm_flags::JvmFlags;
+
 /// Settings for SASL authentication of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslConfig {
     /// `ostler.jaasFile`: the file that lists the users.
     pub jaas_file: PathBuf,
+    /// The properties to which that file may refer.
+    pub jvm_flags: JvmFlags,
     /// `sasl.serverconfig`: the section of that file.
     pub section: String,
     /// `SASLAuthenticationProvider.superPassword`: overrides the file's password for the user `super`.

@@ -1,6 +1,6 @@
 //! Reads `-D` options as settings.
 
-use ostler_values::jvm_flags::{JAAS_FILE, JOINED, JvmFlags, KRB5_CONF};
+use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
 
 use super::{Origin, RawSetting, Reader, printable};
 
@@ -42,11 +42,18 @@ pub(crate) fn settings(flags: &JvmFlags) -> impl Iterator<Item = &(String, Strin
 /// Adds the settings that the reader lacks, and a note about the options for Java.
 pub(crate) fn read(reader: &mut Reader, flags: &JvmFlags) {
     for (key, value) in settings(flags) {
-        reader.add(RawSetting::new(Origin::Property, key, value));
+        reader.add(RawSetting::new(Origin::Property, key, value.trim()));
     }
-    if flags.has_joined_secret {
-        reader.problem_at(Origin::Property, JOINED.to_owned());
+    for problem in &flags.problems {
+        reader.problem_at(Origin::Property, problem.clone());
     }
+    for (key, _) in flags.properties.iter().filter(|(_, value)| value.contains("-Dzookeeper.")) {
+        reader.note_at(
+            Origin::Property,
+            format!("{} continues with another option; put a space before each -D", printable(key)),
+        );
+    }
+    reader.jvm_flags = flags.clone();
     let of_java =
         flags.properties.iter().filter(|(key, _)| is_of_java(key)).map(|(key, _)| format!("-D{key}"));
     let idle: Vec<String> =
@@ -86,6 +93,18 @@ mod tests {
     }
 
     #[test]
+    fn an_overridden_property_that_restricts_access_is_reported() {
+        let flags = with("-Dzookeeper.skipACL=no -Dzookeeper.allowSaslFailedClients=false");
+        let notes =
+            parse("zoo.cfg", b"dataDir=/d\nclientPort=1\nskipACL=yes\nallowSaslFailedClients=false", &flags)
+                .unwrap()
+                .notes;
+        let overridden =
+            Vec::from_iter(notes.iter().map(ToString::to_string).filter(|it| it.contains("overrides")));
+        assert_eq!(overridden, ["zoo.cfg:3: skipACL overrides the value of its -D option"]);
+    }
+
+    #[test]
     fn settings_for_java_and_for_clients_are_no_errors() {
         let flags = with("-Xmx1g -Djavax.net.ssl.keyStorePassword=hunter2 -Dzookeeper.server.principal=zk/a");
         let notes =
@@ -104,5 +123,28 @@ mod tests {
             ["dataDir", "clientPort", "secureClientPort"].map(|name| found["settings"][name].to_string()),
             ["\"/d\"", "3", "4"]
         );
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::prelude::ProptestConfig::with_cases(1_000))]
+
+        #[test]
+        fn a_damaged_option_does_not_admit_anonymous_clients_silently(
+            quote in "[\"']?",
+            mark in "\x1e?",
+            at in 0..60_usize,
+            removed in 0..3_usize,
+            added in "[ -~\u{2013}\u{a0}]?",
+        ) {
+            let mut option = format!(" {quote}-Dzookeeper.sessionRequireClientSASLAuth=true{quote} ");
+            let at = at % (option.len() - removed + 1);
+            option.replace_range(at..at + removed, &added);
+            let flags = with(&format!("{mark}-Dostler.jaasFile=/j{option}-Dzookeeper.snapCount=5{mark}"));
+            if let Ok(loaded) = parse("zoo.cfg", b"dataDir=/d\nclientPort=1", &flags) {
+                // The start fails on a JAAS file that does not exist.
+                let has_other_file = loaded.config.auth.sasl.is_some_and(|sasl| sasl.jaas_file.as_os_str() != "/j");
+                proptest::prop_assert!(loaded.config.auth.required == ["sasl"] || !loaded.notes.is_empty() || has_other_file, "{option}");
+            }
+        }
     }
 }

@@ -10,9 +10,11 @@ use crate::model::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
 use crate::reader::Reader;
 
 pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
+    let (logins, are_required) = logins(reader);
     let security = QuorumSecurity {
         secret_file: reader.text("quorum.secretFile").map(PathBuf::from),
-        logins: logins(reader),
+        optional_logins: logins.clone().filter(|_| !are_required),
+        logins: logins.filter(|_| are_required),
         has_tls: reader.switch("sslQuorum"),
         is_unified: reader.switch("portUnification"),
         tls: tls(reader),
@@ -20,6 +22,13 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
         from_any_address: server_ids(reader, "quorum.acceptFromAnyAddress"),
     };
     let (key_store, trust_store) = ("ssl.quorum.keyStore.location", "ssl.quorum.trustStore.location");
+    let lists = "ostler.ssl.quorum.crlFile";
+    if security.tls.is_none() && path(reader, lists).is_some() {
+        reader.note(
+            lists,
+            format!("{lists} has no effect without {key_store}; clients need ostler.ssl.crlFile"),
+        );
+    }
     match &security.tls {
         None if security.has_tls => {
             let text =
@@ -43,8 +52,8 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
     security
 }
 
-/// Validates the `quorum.auth.*` settings by ZooKeeper's rules. Returns `None` if servers need no login.
-fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
+/// Validates the `quorum.auth.*` settings by ZooKeeper's rules. Returns the logins of the servers, and whether they are required.
+fn logins(reader: &mut Reader) -> (Option<QuorumLogins>, bool) {
     let [enabled, learner, server] =
         ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
     let [is_enabled, learners_must, servers_demand] =
@@ -63,21 +72,21 @@ fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
     let learner = section(reader.text("quorum.auth.learner.saslLoginContext"), "QuorumLearner");
     let sections = section(reader.text("quorum.auth.server.saslLoginContext"), "QuorumServer");
     let jaas_file = reader.text("ostler.jaasFile").filter(|path| !path.is_empty());
-    let missing = match (&jaas_file, servers_demand) {
-        _ if !is_enabled => return None,
-        (Some(_), true) if reader.text("quorum.secretFile").is_some() => "quorum.secretFile takes precedence",
-        (Some(jaas_file), true) => {
-            return Some(QuorumLogins { jaas_file: jaas_file.into(), learner, server: sections });
-        }
-        (None, _) => "there is no ostler.jaasFile",
-        (_, false) => "quorum.auth.serverRequireSasl is not true",
+    let has_secret_file = reader.text("quorum.secretFile").is_some();
+    let cause = match (&jaas_file, servers_demand) {
+        _ if !is_enabled => return (None, false),
+        (None, _) => Some("has no effect, since there is no ostler.jaasFile"),
+        (_, false) => Some("requires no login, since quorum.auth.serverRequireSasl is not true"),
+        _ => has_secret_file.then_some("has no effect, since quorum.secretFile takes precedence"),
     };
-    let text = format!(
-        "{enabled} has no effect, since {missing}: servers authenticate with a shared secret, which they \
-         generate or read from quorum.secretFile"
-    );
-    reader.note(enabled, text);
-    None
+    if let Some(cause) = cause {
+        let instead =
+            "servers authenticate with a shared secret, which they generate or read from quorum.secretFile";
+        reader.note(enabled, format!("{enabled} {cause}: {instead}"));
+    }
+    let jvm_flags = reader.jvm_flags.clone();
+    let logins = |file: String| QuorumLogins { jaas_file: file.into(), jvm_flags, learner, server: sections };
+    (jaas_file.filter(|_| !has_secret_file).map(logins), servers_demand)
 }
 
 /// Returns the TLS settings if a key store is configured.

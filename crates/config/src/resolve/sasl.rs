@@ -22,6 +22,7 @@ pub(crate) fn resolve(reader: &mut Reader) -> Option<SaslConfig> {
     if let Some(jaas_file) = jaas_file {
         return Some(SaslConfig {
             jaas_file: jaas_file.into(),
+            jvm_flags: reader.jvm_flags.clone(),
             section: section.unwrap_or_else(|| "Server".to_owned()),
             super_password: super_password.filter(|password| !password.is_empty()).map(HiddenPassword),
             super_users: super_users.into_iter().map(|(_, user)| user).collect(),

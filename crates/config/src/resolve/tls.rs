@@ -8,8 +8,9 @@ use super::{INT, limit};
 use crate::model::ClientTls;
 use crate::reader::Reader;
 
-/// Returns `None` unless there is a secure port (`has_port`) or port unification is enabled.
-pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> {
+/// Returns `None` unless there is a secure port (`has_port`) or port unification is enabled. Without a key store, ZooKeeper serves on
+/// its plaintext port, so that is no error if there is one.
+pub(crate) fn resolve(reader: &mut Reader, has_port: bool, has_plaintext_port: bool) -> Option<ClientTls> {
     let is_unified = reader.system_switch("client.portUnification");
     let key_store =
         store(reader, ["ssl.keyStore.location", "ssl.keyStore.password", "ssl.keyStore.passwordPath"]);
@@ -36,7 +37,13 @@ pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> 
     };
     let is_wanted = has_port || is_unified;
     let port = if has_port { "secureClientPort" } else { "client.portUnification" };
-    let TlsSettings { key_store, trust_store, client_auth, .. } = &tls.settings;
+    let TlsSettings { key_store, trust_store, client_auth, revoked, .. } = &tls.settings;
+    if revoked.is_some() && (!is_wanted || *client_auth == ClientAuth::None) {
+        reader.note(
+            "ostler.ssl.crlFile",
+            "ostler.ssl.crlFile has no effect: clients present no certificates".to_owned(),
+        );
+    }
     if !is_wanted {
         if key_store.is_some() {
             let text = "ssl.keyStore.location is not used: neither secureClientPort nor client.portUnification is set";
@@ -47,6 +54,10 @@ pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> 
     if key_store.is_none() {
         let text =
             format!("{port} needs ssl.keyStore.location, the file with the server's key and certificates");
+        if has_plaintext_port {
+            reader.note(port, format!("{text}; only plaintext clients are served"));
+            return None;
+        }
         reader.problem(port, text);
     }
     if trust_store.is_none() && *client_auth != ClientAuth::None {
@@ -137,10 +148,6 @@ mod tests {
                 "secureClientPort=1",
                 &["secureClientPort needs ssl.keyStore.location", "ssl.clientAuth=none"][..],
             ),
-            (
-                "clientPort=1\nclient.portUnification=true\nssl.clientAuth=none",
-                &["client.portUnification needs"],
-            ),
             ("clientPort=1\nsecureClientPortAddress=h", &["secureClientPortAddress is set but"]),
             ("clientPort=1\nssl.clientAuth=maybe", &["ssl.clientAuth=maybe: expected none, want or need"]),
             (
@@ -151,8 +158,15 @@ mod tests {
             let error = read(lines).unwrap_err().to_string();
             assert!(expected.iter().all(|expected| error.contains(expected)), "{lines}: {error}");
         }
-        let unused = read("clientPort=1\nssl.keyStore.location=/k").unwrap();
-        assert!(unused.notes[0].to_string().contains("is not used"), "{:?}", unused.notes);
-        assert_eq!(unused.config.tls, None);
+        for (line, expected) in [
+            ("ssl.keyStore.location=/k", "is not used"),
+            ("ostler.ssl.crlFile=/c", "has no effect"),
+            ("client.portUnification=true", "only plaintext"),
+            ("secureClientPort=2", "only plaintext"),
+        ] {
+            let unused = read(&format!("clientPort=1\n{line}")).unwrap();
+            assert!(unused.notes[0].to_string().contains(expected), "{:?}", unused.notes);
+            assert_eq!((unused.config.tls, unused.config.listen.secure), (None, None));
+        }
     }
 }

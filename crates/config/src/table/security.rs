@@ -48,7 +48,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "DigestAuthenticationProvider.digestAlg",
         "SHA1",
         "hash",
-        "Selects the hash algorithm for `user:password`: SHA1, SHA-224, SHA-256, SHA-384 or SHA-512.",
+        "Selects the hash algorithm for `user:password`: SHA1, MD5, or one of the SHA-2 and SHA-3 families, such as SHA-256 or \
+         SHA3-512.",
     ),
     honoured(
         "DigestAuthenticationProvider.superDigest",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ostler_values::jvm_flags::with_quotes;
 use ostler_values::size;
 use rustix::process::{Pid, getpgid};
 use serde::{Deserialize, Serialize};
@@ -81,11 +82,12 @@ fn describe(pid: Pid, arguments: &[String]) -> Jvm {
 fn parse(arguments: &[String], environment: &[String], directory: &Path) -> Jvm {
     let variable =
         |name: &str| environment.iter().find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    let words = |name| variable(name).into_iter().flat_map(str::split_whitespace);
+    let words = |name| variable(name).and_then(|text| with_quotes(text).ok()).unwrap_or_default();
     // Later options win.
-    let before = words("JAVA_TOOL_OPTIONS").chain(words("JDK_JAVA_OPTIONS"));
-    let options: Vec<&str> =
-        before.chain(arguments.iter().map(String::as_str)).chain(words("_JAVA_OPTIONS")).collect();
+    let all =
+        [words("JAVA_TOOL_OPTIONS"), words("JDK_JAVA_OPTIONS"), arguments.to_vec(), words("_JAVA_OPTIONS")]
+            .concat();
+    let options = Vec::from_iter(all.iter().map(String::as_str));
     let values = |prefix: &'static str| options.iter().filter_map(move |option| option.strip_prefix(prefix));
     let properties = values("-D").filter_map(|property| property.split_once('='));
     let mut heaps = options
@@ -143,7 +145,7 @@ mod tests {
         }
         let arguments = "java -Xmx1000m -Da=2 -Db=2 -Xmx64m -javaagent:/x.jar=7071:c -cp conf:gone.jar:lib/* Main zoo.cfg";
         let environment =
-            ["JAVA_TOOL_OPTIONS=-Da=1 -Xmx1g", "_JAVA_OPTIONS=-Db=3", "CLASSPATH=other"].map(String::from);
+            ["JAVA_TOOL_OPTIONS=-Da=1 -Xmx1g", "_JAVA_OPTIONS='-Db=3'", "CLASSPATH=other"].map(String::from);
         let jvm =
             parse(&arguments.split(' ').map(String::from).collect::<Vec<_>>(), &environment, root.path());
         assert_eq!([&jvm.properties["a"], &jvm.properties["b"]], ["2", "3"]);

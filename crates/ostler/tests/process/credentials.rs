@@ -3,17 +3,21 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use ostler_client::connection::{Client, ConnectOptions};
+use ostler_types::{CreateMode, open_acl};
 
 use crate::approaching_limits::HTTP;
 use crate::ensemble::{Ensemble, SUPER_DIGEST};
 use crate::local_socket::succeeded;
-use crate::server::{command, run, wait_for};
+use crate::server::{block_on, command, run, until, wait_for};
 
 /// A shell that keeps its session.
-struct Shell(Child);
+pub struct Shell(Child);
 
 impl Shell {
-    fn open(arguments: &[&str]) -> Shell {
+    pub fn open(arguments: &[&str]) -> Shell {
         let mut child = command()
             .arg("shell")
             .args(arguments)
@@ -73,6 +77,9 @@ fn a_password_is_rotated_and_its_user_removed() {
     ensemble.wait_for_report(1, "it keeps its old SASL users", true);
     assert_eq!(accepted(), [true, true]);
     assert!(!ensemble.word(1, "srvr").contains("hunter2"));
+    users(r#"user_ann="""#);
+    ensemble.wait_for_report(1, "has an empty password", true);
+    assert_eq!(accepted(), [true, true]);
     users(r#"user_ann="second""#);
     ensemble.wait_for_report(1, "it keeps its old SASL users", false);
     assert_eq!(accepted(), [false, true]);
@@ -130,4 +137,33 @@ fn a_revoked_client_is_disconnected_and_its_renewal_accepted() {
     assert_eq!(all.matches("or the user removed").count(), 1, "{all}");
     tls(&["renew", "ann"]);
     open("ann");
+}
+
+#[test]
+fn a_session_that_is_resumed_without_the_required_login_expires() {
+    let mut ensemble = Ensemble::new(3);
+    ensemble.form(
+        &[1, 2, 3],
+        "enforce.auth.enabled=true\nenforce.auth.schemes=digest\nminSessionTimeout=3000\nostler.ioThreads=2",
+    );
+    block_on(async {
+        let options = ConnectOptions { session_timeout: Duration::from_secs(3), ..ConnectOptions::default() };
+        let (holder, other) = (ensemble.connect(1, options.clone()).await, ensemble.client(2).await);
+        for client in [&holder, &other] {
+            client.add_auth("digest", b"ann:hers").await.unwrap();
+        }
+        holder.create("/lock", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
+        other.sync("/").await.unwrap();
+        let (options, mut turns) =
+            (ConnectOptions { resume: Some(holder.session().clone()), ..options }, (1..=3).cycle());
+        let mut answered = 0;
+        until("the end of the lock", async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            answered +=
+                usize::from(Client::connect(ensemble.address(turns.next().unwrap()), &options).await.is_ok());
+            other.exists("/lock", false).await.unwrap().is_none()
+        })
+        .await;
+        assert!(answered > 0);
+    });
 }

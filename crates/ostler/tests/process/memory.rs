@@ -359,7 +359,8 @@ fn a_server_without_memory_for_the_session_list_returns_its_pages() {
 }
 
 #[test]
-fn data_beyond_the_configured_limit_ends_a_start_or_a_take_over_with_a_sufficient_limit() {
+fn data_beyond_the_limit_of_the_container_ends_a_start_or_a_take_over_with_a_sufficient_limit() {
+    let Some(small) = Container::or_skip(64 << 20) else { return };
     let [own, taken] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let server = Server::start(own.path(), "");
     block_on(async {
@@ -378,17 +379,15 @@ fn data_beyond_the_configured_limit_ends_a_start_or_a_take_over_with_a_sufficien
     // An export has no log, which a take-over requires. This is the header of an empty one.
     std::fs::write(format!("{into}/version-2/log.1"), b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0").unwrap();
     for dir in [own.path(), taken.path()] {
-        let settings = |mib: u64| format!("takeOverZooKeeper=true\nmemoryLimit={mib}M");
-        let refused = run(&["serve", write_config(dir, &settings(64)).to_str().unwrap()]);
+        let config = write_config(dir, "takeOverZooKeeper=true");
+        let refused = small.command().arg("serve").arg(&config).output().unwrap();
         let said = text(&refused.stderr);
-        assert!(
-            refused.status.code() == Some(3) && said.contains("ostler.memoryLimit is 64 MiB"),
-            "{refused:?}"
-        );
+        assert!(refused.status.code() == Some(3) && said.contains("container is 64 MiB"), "{refused:?}");
         let needed = said.split_once("raise the limit to ").unwrap().1.split(' ').next().unwrap();
         // The advice allows for the code of a release build. That of a debug build is 35 MiB larger.
         let allowance = if cfg!(debug_assertions) { 35 } else { 0 };
-        let server = Server::start(dir, &settings(needed.parse::<u64>().unwrap() + allowance));
+        let large = Container::or_skip((needed.parse::<u64>().unwrap() + allowance) << 20).unwrap();
+        let server = large.start(&config);
         block_on(async { server.client().await.get_data("/n-399", false).await.unwrap() });
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use ostler_tls::Authority;
 
 use crate::approaching_limits::HTTP;
+use crate::credentials::Shell;
 use crate::ensemble::Ensemble;
+use crate::local_socket::succeeded;
 use crate::server::{run, text};
 use crate::upgrade_check::{check, reasons};
 
@@ -144,4 +146,85 @@ fn a_damaged_store_of_https_is_reported() {
         printed.status.success() && text(&printed.stderr).contains("HTTPS would be disabled"),
         "{printed:?}"
     );
+}
+
+#[test]
+fn a_restart_that_would_lock_clients_out_or_readmit_one_is_refused() {
+    let (dir, mut ensemble) = (tempfile::tempdir().unwrap(), Ensemble::new(3));
+    let at = dir.path().join("tls").display().to_string();
+    let tls = |words: &[&str]| succeeded(run(&[&["tls"], words, &["--dir", &at]].concat()));
+    tls(&["create", "zk1", "--client", "ann", "--client", "bob"]);
+    tls(&["revoke", "bob"]);
+    let (list, ports) = (
+        fs::read_to_string(format!("{at}/revoked.pem")).unwrap(),
+        [1, 2, 3].map(|id| ensemble.spare_address(id)),
+    );
+    let settings = |id: u8| {
+        format!(
+            "secureClientPort={}\nssl.keyStore.location={at}/servers/zk1/keys.pem\nssl.trustStore.location={at}/servers/zk1/trust.pem\n",
+            ports[usize::from(id - 1)].port()
+        )
+    };
+    ensemble.form_with(&[1, 2, 3], settings);
+    let client = format!("--client-configuration={at}/clients/ann/client.properties");
+    let _shell = Shell::open(&[&client, "-Dzookeeper.ssl.enabledProtocols=TLSv1.2", &ports[0].to_string()]);
+    for (lines, reason) in [
+        (
+            settings(1)
+                + "ssl.enabledProtocols=TLSv1.2\nssl.ciphersuites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+            "no TLS client can connect",
+        ),
+        (settings(1) + "ssl.enabledProtocols=TLSv1.3", "a connected client would have no protocol"),
+        (settings(1) + "enforce.auth.enabled=true\nenforce.auth.schemes=digest", "lacks the identity"),
+        (String::new(), "uses TLS"),
+    ] {
+        ensemble.configure(1, &MEMBERS, &lines);
+        assert_refused(&ensemble, 1, reason);
+    }
+
+    let revoke = |id: u8| {
+        ensemble.configure(id, &MEMBERS, &format!("{}ostler.ssl.crlFile={at}/revoked.pem", settings(id)))
+    };
+    [1, 2].into_iter().for_each(revoke);
+    ensemble.wait_for_report(
+        1,
+        "differ in the revocations of ostler.ssl.crlFile (one value on servers 1 and 2, another on server 3)",
+        true,
+    );
+    revoke(3);
+    ensemble.wait_for_report(1, "the members differ", false);
+    assert_eq!(check(&ensemble.address(1).to_string(), &["--wait", "60"]).0, 0);
+    ensemble.configure(1, &MEMBERS, &settings(1));
+    assert_refused(&ensemble, 1, "it would accept revoked certificates");
+    revoke(1);
+    fs::write(format!("{at}/revoked.pem"), list.clone() + &list[..100]).unwrap();
+    assert_refused(&ensemble, 1, "is truncated");
+}
+
+#[test]
+fn quorum_sasl_is_turned_off_by_rolling_restarts() {
+    let mut ensemble = Ensemble::new(3);
+    let jaas = ensemble.auth_file().with_file_name("jaas.conf");
+    let sections = [
+        ("Server", "user_ann=a"),
+        ("QuorumServer", "user_zk=b"),
+        ("QuorumLearner", "username=zk password=b"),
+    ];
+    fs::write(&jaas, sections.map(|(name, options)| format!("{name} {{ M required {options}; }};")).concat())
+        .unwrap();
+    let settings = |count: usize| {
+        let lines = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"]
+            .map(|name| format!("quorum.auth.{name}=true\n"));
+        format!("ostler.jaasFile={}\n{}", jaas.display(), lines[..count].concat())
+    };
+    ensemble.form(&[1, 2, 3], &settings(3));
+    ensemble.configure(1, &MEMBERS, &settings(0));
+    assert_refused(&ensemble, 1, "no quorum secret in common");
+    for count in [2, 0] {
+        for id in 1..=3 {
+            ensemble.configure(id, &MEMBERS, &settings(count));
+            restart_when_allowed(&mut ensemble, id);
+        }
+        ensemble.wait_for_secret(&[1, 2, 3]);
+    }
 }

@@ -54,7 +54,7 @@ fn message(kind: u8, len: usize) -> Bytes {
 
 /// Returns settings with a configured secret.
 fn with_a_secret() -> PeerSettings {
-    let secrets = Secrets { configured: vec![Secret::new(&"s".repeat(32))], directory: None };
+    let secrets = Secrets { configured: vec![Secret::new(&"s".repeat(32))], ..Secrets::default() };
     PeerSettings { secrets, ..PeerSettings::default() }
 }
 

@@ -79,7 +79,7 @@ impl Ensemble {
     ) -> Server {
         let id = from.server_id.get() as u8;
         let configured = configured.iter().map(|text| Secret::new(text)).collect();
-        let secrets = Secrets { configured, directory: Some(self.directory(id)) };
+        let secrets = Secrets { configured, optional: Vec::new(), directory: Some(self.directory(id)) };
         let settings = PeerSettings { versions, secrets, ..PeerSettings::default() };
         let known = Arc::new(Known { myself: id, members: Arc::clone(&self.members) });
         Server::on(listener, settings, from, known)

@@ -64,6 +64,7 @@ impl Files {
         let file = self.path(&format!("{}.pem", key.info().unwrap().subject));
         std::fs::write(&file, key.pem().reveal()).unwrap();
         QuorumSecurity {
+            optional_logins: None,
             secret_file: None,
             logins: None,
             from_any_address: Vec::new(),
@@ -303,7 +304,7 @@ fn a_server_that_only_dials_is_linked_with_tls_and_gets_the_secret_for_its_certi
         let directory = Some(directories[usize::from(id) - 1].path().to_owned());
         let settings = PeerSettings {
             tls: PeerTls::load(&security, Arc::default()).unwrap(),
-            secrets: Secrets { configured: Vec::new(), directory },
+            secrets: Secrets { directory, ..Secrets::default() },
             ..PeerSettings::default()
         };
         Server::asking(settings, myself(id), Arc::new(At("127.0.0.1")))

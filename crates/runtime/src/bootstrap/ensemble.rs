@@ -420,7 +420,14 @@ pub fn peer_settings(
     directory: &Path,
     certificates: &Arc<Certificates>,
 ) -> Result<PeerSettings, BootstrapError> {
-    let secrets = Secrets { configured: configured_secrets(config)?, directory: Some(directory.to_owned()) };
+    // An empty server that shows a secret would not be sent the generated one on a connection that it offers.
+    let is_member =
+        ostler_storage::stored_identity(&ostler_storage::RealDisk, directory).is_ok_and(|it| it.is_some());
+    let secrets = Secrets {
+        configured: configured_secrets(config)?,
+        optional: if is_member { quorum_logins::optional_secrets(&config.quorum) } else { Vec::new() },
+        directory: Some(directory.to_owned()),
+    };
     let versions = config.peer_versions.as_ref();
     Ok(PeerSettings {
         versions: versions

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use ostler_config::QuorumLogins;
+use ostler_config::{QuorumLogins, QuorumSecurity};
 use ostler_peers::Secret;
 use ostler_sasl::jaas::Section;
 
@@ -42,7 +42,7 @@ pub enum QuorumLoginsError {
 /// Returns a secret for each name and password in the quorum sections, this server's own first. Returns no secrets if
 /// the sections use Kerberos.
 pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLoginsError> {
-    let file = logins::jaas_file(&config.jaas_file)?;
+    let file = logins::jaas_file(&config.jaas_file, &config.jvm_flags)?;
     let missing = |section: &String, expected| QuorumLoginsError::Section {
         file: config.jaas_file.clone(),
         section: section.clone(),
@@ -64,6 +64,13 @@ pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLogins
     }
     let others = users.into_iter().filter(|user| *user != own).take(MAX_USERS);
     Ok([own].into_iter().chain(others).map(|(name, password)| Secret::of_login(name, password)).collect())
+}
+
+/// Like [`secrets`], while no login is required. The sections may then be missing.
+pub fn optional_secrets(config: &QuorumSecurity) -> Vec<Secret> {
+    // A pipe can be read only once.
+    let logins = config.optional_logins.as_ref().filter(|logins| logins.jaas_file.is_file());
+    logins.and_then(|logins| secrets(logins).ok()).unwrap_or_default()
 }
 
 fn asks_for_kerberos(section: &Section) -> bool {
@@ -89,6 +96,7 @@ mod tests {
         std::fs::write(&jaas_file, text).unwrap();
         let config = QuorumLogins {
             jaas_file,
+            jvm_flags: Default::default(),
             learner: "QuorumLearner".to_owned(),
             server: "QuorumServer".to_owned(),
         };

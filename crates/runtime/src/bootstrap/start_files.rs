@@ -5,17 +5,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ostler_config::ServerConfig;
+use ostler_engine::SaslSettings;
 use ostler_peers::Secret;
 use ostler_platform::tls::{Audience, KeySet};
 use ostler_tls::TlsSettings;
 
 use super::ensemble::configured_secrets;
+use super::quorum_logins::optional_secrets;
 use crate::client_io::logins;
 
 pub struct StartFiles {
     pub clients: Option<Arc<KeySet>>,
     pub servers: Option<Arc<KeySet>>,
     pub secrets: Vec<Secret>,
+    pub optional_secrets: Vec<Secret>,
+    /// `None` also if Kerberos needs another environment.
+    pub logins: Option<SaslSettings>,
 }
 
 impl StartFiles {
@@ -41,11 +46,10 @@ impl StartFiles {
         if StartFiles::paths(config).iter().any(|path| is_pipe(path)) {
             return Ok(None);
         }
-        if let Some(Err(error)) = config.auth.sasl.as_ref().map(logins::open)
-            && !error.is_of_environment()
-        {
-            return Err(error.to_string());
-        }
+        let logins = match config.auth.sasl.as_ref().map(logins::open).transpose() {
+            Err(error) if !error.is_of_environment() => return Err(error.to_string()),
+            logins => logins.ok().flatten(),
+        };
         let read = |audience, settings: Option<&TlsSettings>| {
             settings.map(|it| KeySet::read(audience, it)).transpose().map_err(|error| error.to_string())
         };
@@ -53,10 +57,13 @@ impl StartFiles {
             clients: read(Audience::Clients, config.tls.as_ref().map(|tls| &tls.settings))?,
             servers: None,
             secrets: Vec::new(),
+            optional_secrets: Vec::new(),
+            logins,
         };
         if !config.is_standalone() {
             files.servers = read(Audience::Servers, config.quorum.tls_in_use())?;
             files.secrets = configured_secrets(config).map_err(|error| error.to_string())?;
+            files.optional_secrets = optional_secrets(&config.quorum);
         }
         Ok(Some(files))
     }
@@ -85,7 +92,15 @@ impl StartFiles {
         // Every release has accepted `ostler.jaasFile` here without its file.
         let mut config = config.clone();
         let missing = config.auth.sasl.take_if(|sasl| failure(&sasl.jaas_file) == Some(ErrorKind::NotFound));
-        StartFiles::load(&config)?;
+        let loaded = StartFiles::load(&config)?;
+        let sets = || loaded.iter().flat_map(|files| files.clients.iter().chain(&files.servers));
+        let doubt = || {
+            sets()
+                .flat_map(|set| {
+                    set.stores.refusal_of_all().into_iter().chain(set.stores.revocation_warnings())
+                })
+                .next()
+        };
         Ok(missing
             .map(|sasl| {
                 format!(
@@ -93,7 +108,8 @@ impl StartFiles {
                     sasl.jaas_file.display()
                 )
             })
-            .or_else(|| StartFiles::https_failure(&config)))
+            .or_else(|| StartFiles::https_failure(&config))
+            .or_else(doubt))
     }
 }
 

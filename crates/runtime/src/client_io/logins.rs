@@ -66,6 +66,13 @@ pub fn auth_settings(config: &ServerConfig, sasl: Option<SaslSettings>) -> AuthS
             ostler_config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
             ostler_config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
             ostler_config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
+            ostler_config::DigestAlgorithm::Sha512_224 => DigestAlgorithm::Sha512_224,
+            ostler_config::DigestAlgorithm::Sha512_256 => DigestAlgorithm::Sha512_256,
+            ostler_config::DigestAlgorithm::Sha3_224 => DigestAlgorithm::Sha3_224,
+            ostler_config::DigestAlgorithm::Sha3_256 => DigestAlgorithm::Sha3_256,
+            ostler_config::DigestAlgorithm::Sha3_384 => DigestAlgorithm::Sha3_384,
+            ostler_config::DigestAlgorithm::Sha3_512 => DigestAlgorithm::Sha3_512,
+            ostler_config::DigestAlgorithm::Md5 => DigestAlgorithm::Md5,
         },
         super_digests: digest.super_digest.as_ref().map(SuperDigest::all).unwrap_or_default(),
         ..common
@@ -104,7 +111,7 @@ pub fn missing_environment(config: &ServerConfig) -> Option<(&'static str, Strin
 
 /// Like [`missing_environment`], for the client login in the JAAS file that `flags` name.
 pub fn missing_client_environment(flags: &JvmFlags) -> Option<(&'static str, String)> {
-    let file = parse(flags.get(JAAS_FILE).map(Path::new).filter(|file| file.is_file())?).ok()?;
+    let file = parse(flags.get(JAAS_FILE).map(Path::new).filter(|file| file.is_file())?, flags).ok()?;
     let section = file.section(flags.get("zookeeper.sasl.clientconfig").unwrap_or("Client"))?;
     let Err(SectionError::Environment { variable, value, .. }) = ostler_sasl::Credentials::of_client(section)
     else {
@@ -124,7 +131,7 @@ fn lacks_replay_cache(variable: &dyn Fn(&str) -> Option<OsString>) -> bool {
 }
 
 fn mechanism(config: &SaslConfig) -> Result<Mechanism, Cause> {
-    let file = parse(&config.jaas_file)?;
+    let file = parse(&config.jaas_file, &config.jvm_flags)?;
     let section = file
         .section(&config.section)
         .ok_or_else(|| Cause::NoSection { wanted: config.section.clone(), found: file.sections_found() })?;
@@ -138,15 +145,14 @@ fn mechanism(config: &SaslConfig) -> Result<Mechanism, Cause> {
 }
 
 /// Parses a JAAS file into its sections.
-pub(crate) fn jaas_file(path: &Path) -> Result<JaasFile, LoginsError> {
-    parse(path).map_err(|cause| LoginsError { file: path.to_owned(), cause })
+pub(crate) fn jaas_file(path: &Path, flags: &JvmFlags) -> Result<JaasFile, LoginsError> {
+    parse(path, flags).map_err(|cause| LoginsError { file: path.to_owned(), cause })
 }
 
-fn parse(path: &Path) -> Result<JaasFile, Cause> {
-    let file = JaasFile::parse(&jaas::text(File::open(path)?)?, &|_property| None)?;
-    if file.has_passwords()
-        && let Some(warning) = ostler_tls::exposed(path, "client passwords")
-    {
+fn parse(path: &Path, flags: &JvmFlags) -> Result<JaasFile, Cause> {
+    let file = JaasFile::parse(&jaas::text(File::open(path)?)?, &|name| flags.property(name))?;
+    let exposed = ostler_tls::exposed(path, "client passwords").filter(|_| file.has_passwords());
+    for warning in file.warnings().into_iter().chain(exposed) {
         tracing::warn!(file = %path.display(), "{warning}");
     }
     Ok(file)

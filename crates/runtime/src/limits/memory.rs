@@ -209,6 +209,11 @@ pub fn current_usage(limit: MemoryLimit) -> Option<MemoryUsage> {
     MemoryLimits::of(limit)?.read()
 }
 
+/// Returns the limit within which a start with this setting must load its data.
+pub fn limit_at_start(limit: MemoryLimit) -> Option<MemoryUsage> {
+    MemoryLimits::of(limit)?.fatal().read()
+}
+
 /// Returns the memory usage of this process's container, if it has a limit.
 pub fn of_container() -> Option<MemoryUsage> {
     MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)

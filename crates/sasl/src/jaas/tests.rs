@@ -110,11 +110,25 @@ fn quoted(value: &str) -> String {
     format!("\"{}\"", value.chars().map(escape).collect::<String>())
 }
 
+#[test]
+fn empty_and_repeated_passwords_are_reported() {
+    for (modules, expected) in [
+        (r#"M required user_a="1" user_a="1" debug="" debug="x"; M required user_a="1";"#, None),
+        (r#"M required user_a="1" user_a="2";"#, Some("twice")),
+        (r#"M required user_a="1"; M required user_a="2";"#, Some("twice")),
+        (r#"M required user_a="1" old_user_a="";"#, Some("empty")),
+    ] {
+        let warnings = parse(&format!("Server {{ {modules} }};")).unwrap().warnings();
+        assert_eq!(warnings.len(), expected.iter().len(), "{modules}");
+        assert!(warnings.concat().contains(expected.unwrap_or_default()), "{warnings:?}");
+    }
+}
+
 proptest! {
     #[test]
     fn every_value_can_be_written(
         values in proptest::collection::btree_map("[a-zA-Z_][a-zA-Z0-9_.$*-]{0,9}", any::<String>(), 0..5),
-        space in "[ \t\r\n]{1,3}|/\\*[^*]*\\*/|//[^\n]*\n",
+        space in "[ \t\r\n]{1,3}|/\\*[^*]*\\*/|//[^\r\n]*[\r\n]",
     ) {
         let mut text = format!("Server{space}{{{space}M{space}required{space}");
         for (name, value) in &values {
@@ -125,6 +139,17 @@ proptest! {
         let file = parse(&text).unwrap();
         let expected: Vec<_> = values.into_iter().map(|(name, value)| (name, value.replace('$', ""))).collect();
         prop_assert_eq!(options(&file, "Server"), expected);
+    }
+
+    #[test]
+    fn damage_adds_no_user_and_no_empty_password_silently(at in 0..1_000_usize, removed in 0..8_usize, added in "[ -~\n]?") {
+        let mut text = "Server {\n M required\n user_a=\"abc\"\n /* user_b=\"gone\" */\n user_c=\"def\";\n};".to_owned();
+        let at = at % text.len();
+        text.replace_range(at..text.len().min(at + removed), &added);
+        if let Some(file) = parse(&text).ok().filter(|file| file.warnings().is_empty() && file.section("Server").is_some()) {
+            let is_safe = |(name, value): &(String, String)| !name.starts_with("user_") || !["", "gone"].contains(&&**value);
+            prop_assert!(options(&file, "Server").iter().all(is_safe), "{text}");
+        }
     }
 
     #[test]

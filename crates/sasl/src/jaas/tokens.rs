@@ -71,7 +71,7 @@ impl<'a> Tokens<'a> {
                 continue;
             }
             match self.characters.peek() {
-                Some('/') => while self.advance().is_some_and(|skipped| skipped != '\n') {},
+                Some('/') => while self.advance().is_some_and(|skipped| !['\n', '\r'].contains(&skipped)) {},
                 Some('*') => self.skip_long_comment(line)?,
                 _ => return Err(JaasError::new(line, "put a path between double quotes")),
             }

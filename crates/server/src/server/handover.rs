@@ -63,7 +63,12 @@ impl Server {
     /// Loads the JAAS file and the key stores for clients, as a start would.
     pub fn check_credentials(config: &ServerConfig) -> Result<(), StartError> {
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
-        TlsParts::new(config, 1, &Access { logins, audit: None, certificates: Arc::default() }).map(drop)
+        TlsParts::new(
+            config,
+            1,
+            &Access { logins, failed_resumes: Arc::default(), audit: None, certificates: Arc::default() },
+        )
+        .map(drop)
     }
 
     pub fn state(&self) -> SharedState {

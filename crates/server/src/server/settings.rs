@@ -38,7 +38,10 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared) -> Front
         held_limit: sizes.held,
         unsent_limit: sizes.unsent,
         sessionless_timeout_ms: Millis::from_duration(config.listen.sessionless_timeout),
-        auth: auth_settings(config, shared.access.logins.clone()),
+        auth: ostler_engine::AuthSettings {
+            failed_resumes: shared.access.failed_resumes.clone(),
+            ..auth_settings(config, shared.access.logins.clone())
+        },
         admission: shared.resources.clone(),
         lease: shared.lease.clone(),
         ensemble: shared.ensemble.clone(),

@@ -24,6 +24,7 @@ use crate::descriptors;
 pub(super) struct Access {
     /// The users who may log in by SASL.
     pub(super) logins: Option<SaslSettings>,
+    pub(super) failed_resumes: Arc<ostler_engine::FailedResumes>,
     pub(super) audit: Option<Arc<AuditLog>>,
     /// Expiry of this server's certificates.
     pub(super) certificates: Arc<Certificates>,

@@ -2,20 +2,24 @@
 //! rejoin (docs/reference/health.md, "The next start").
 
 mod agreement;
+mod clients;
 mod credentials;
 mod files;
 mod handshake;
 mod host;
 pub(super) mod peers;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use ostler_analysis::next_start::Report;
 use ostler_diagnosis::health::note::{Kind, Note};
-use ostler_platform::tls::{Audience, RELOAD_INTERVAL};
+use ostler_platform::tls::{Audience, KeySet, RELOAD_INTERVAL, damaged_revocations};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
+use ostler_tls::Stores;
 
 pub(super) use self::files::Files;
 use self::handshake::Party;
@@ -66,6 +70,9 @@ fn check(context: &Context, probes_links: bool) -> Report {
     };
     notes.extend(stores.iter().map(|cause| kept("key and trust stores", cause)));
     notes.extend(files.kept_passwords.iter().map(|(what, cause)| kept(what, cause)));
+    let stores_in_use = context.server.metrics.certificates().all().into_iter().map(|keys| keys.current());
+    let lists = BTreeSet::from_iter(stores_in_use.flat_map(|set| set.stores.revocation_warnings()));
+    notes.extend(lists.first().map(|cause| note(Kind::Certificate, "check its revocation lists", cause)));
     let differences = agreement::differences(&round.settings(context));
     if differences.is_empty() {
         files.members_differ_since = None;
@@ -107,21 +114,34 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
         host::check(server, &files.config)?;
         loaded.map(|loaded| Ok((Party::next(&files.config, loaded)?, loaded))).transpose()
     });
-    let Ok(Some((party, StartFiles { clients, servers, .. }))) = prepared else {
+    let Ok(Some((party, loaded @ StartFiles { clients, servers, .. }))) = prepared else {
         let problem = prepared.err().map(|cause| note(Kind::NextStart, "it could not start again", &cause));
         return (Vec::from_iter(problem), Round::ask(context, &Party::running(server), probes_links));
     };
     let round = Round::ask(context, &party, probes_links);
-    let regression = |audience: Audience, next: &Option<std::sync::Arc<ostler_platform::tls::KeySet>>| {
-        let current = server.metrics.certificates().get(audience)?.current();
-        audience.regression(&next.as_ref()?.stores, &current.stores, &peers::own_hosts(server))
+    let compare =
+        |audience, next: &Option<Arc<KeySet>>, check: &dyn Fn(&Stores, &Stores) -> Option<String>| {
+            check(&next.as_ref()?.stores, &server.metrics.certificates().get(audience)?.current().stores)
+        };
+    let regression = |audience: Audience, next| {
+        compare(audience, next, &|new, old| audience.regression(new, old, &peers::own_hosts(server)))
     };
+    let readmission = || {
+        compare(Audience::Clients, clients, &damaged_revocations)
+            .or_else(|| compare(Audience::Servers, servers, &damaged_revocations))
+    };
+    let problem = |effect, cause: Option<String>| Some(note(Kind::NextStart, effect, &cause?));
     let conflict = round.conflict(|| regression(Audience::Servers, servers));
-    let problem = match conflict.or_else(|| host::lines_conflict(server, &files.config)) {
-        Some(cause) => Some(note(Kind::NextStart, "it could not rejoin after a restart", &cause)),
-        None => regression(Audience::Clients, clients)
-            .map(|cause| note(Kind::NextStart, "it might not serve after a restart", &cause)),
-    };
+    let problem = problem(
+        "it could not rejoin after a restart",
+        conflict.or_else(|| host::lines_conflict(server, &files.config)),
+    )
+    .or_else(|| {
+        let cause = regression(Audience::Clients, clients)
+            .or_else(|| clients::lockout(context, &files.config, loaded));
+        problem("it might not serve after a restart", cause)
+    })
+    .or_else(|| problem("it would accept revoked certificates after a restart", readmission()));
     (Vec::from_iter(problem), round)
 }
 

@@ -26,6 +26,8 @@ pub(in crate::frontend) struct Activity {
     last_waited: MonoTime,
     /// The last activity that this server has accepted under its lease. No expiry is decided within a timeout of it.
     pub(in crate::frontend) renewed: MonoTime,
+    /// The time of the handshake's response.
+    pub(in crate::frontend) attached: MonoTime,
     /// Time of the last heartbeat that was passed to the flight recorder.
     last_recorded: MonoTime,
     /// Set from a heartbeat until the next report.
@@ -76,6 +78,7 @@ impl Activity {
             last_heard: now,
             last_waited: now,
             renewed: now,
+            attached: now,
             last_recorded: now,
             is_unreported: false,
             finding: Finding::None,

@@ -1,6 +1,6 @@
 //! Applies changed credentials to the open connections.
 
-use ostler_types::SessionId;
+use ostler_types::{AuthId, SessionId};
 
 use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd};
@@ -24,6 +24,36 @@ impl Frontend {
             self.audit_login(id, reason);
             self.close(id, ConnectionEnd::Revoked);
         }
+    }
+
+    /// Returns the reason why the `next` settings would refuse a client that is served now. `reconnect` gets a client's identities,
+    /// whether it uses TLS and whether its reads are linearizable. It returns those that the next ports would give it.
+    pub fn find_lockout(
+        &self,
+        next: &AuthSettings,
+        reconnect: impl Fn(&[AuthId], bool, bool) -> Result<Vec<AuthId>, &'static str>,
+    ) -> Option<&'static str> {
+        let auth = &self.settings.auth;
+        // The local socket and the sessions of the HTTP API have no port.
+        let is_served =
+            |it: &&Connection| it.has_replicated_session() && it.peer.port() != 0 && auth.admits(&it.auth);
+        self.connections.iter().filter(is_served).find_map(|connection| {
+            let can_log_in = |auth: &AuthSettings, user: &str| {
+                auth.credentials(user).contains(&connection.login.credential())
+            };
+            let loss = |id: &AuthId| match &*id.scheme {
+                "sasl" if can_log_in(auth, &id.id) && !can_log_in(next, &id.id) => {
+                    Some("has a SASL login that would fail")
+                }
+                "digest" if !next.digest_enabled => Some("uses the scheme digest, which would be disabled"),
+                _ => None,
+            };
+            match reconnect(&connection.auth, connection.is_encrypted, connection.is_linearizable) {
+                Ok(ids) if !next.admits(&ids) => Some("lacks the identity that would be required"),
+                Ok(ids) => ids.iter().find_map(loss),
+                Err(cause) => Some(cause),
+            }
+        })
     }
 
     /// Returns up to `limit` sessions whose SASL user has another password than at their login.

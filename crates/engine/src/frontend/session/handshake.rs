@@ -16,7 +16,7 @@ use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, inquiry, keepe
 use subtle::ConstantTimeEq as _;
 
 use super::read_only::is_read_only_id;
-use crate::auth::hash_secret;
+use crate::auth::{Resume, hash_secret};
 use crate::frontend::connection::{Checking, Connecting, ConnectionEnd, Phase};
 use crate::frontend::{Effect, Frontend};
 use crate::replica::Handshake;
@@ -240,6 +240,20 @@ impl Frontend {
             {
                 self.refuse_fence(id, connecting.last_zxid_seen, state);
             }
+            Some((row, _))
+                if !self.is_authenticated(id)
+                    && self.settings.auth.failed_resumes.refuses(Resume::new(
+                        session,
+                        row,
+                        connecting.received,
+                    )) =>
+            {
+                self.audit_login(
+                    id,
+                    "the session has been resumed without the required login for a whole timeout",
+                );
+                self.close(id, ConnectionEnd::AuthFailed);
+            }
             Some((row, presented)) => {
                 let is_trial = self.settings.migration.is_trial();
                 let derived = session_password(session);
@@ -391,6 +405,7 @@ impl Frontend {
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
         connection.activity.renewed = connecting.received;
+        connection.activity.attached = now;
         // The leader dates the session's creation by its own clock, and this server's reports later by the latency of the link.
         // So the first silence must start with a report too.
         self.heartbeats.touch(connection, now);
@@ -424,6 +439,9 @@ impl Frontend {
         let opened =
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
+        if connecting.attach && !self.settings.auth.required.is_empty() {
+            self.note_resume(id, state, now);
+        }
         self.connections.bind_session(id);
         // The handshake has waited for a whole timeout. The client is not to blame, as it would be for its next request.
         if self.has_timed_out(id, now) {

@@ -4,10 +4,12 @@
 use std::fmt;
 
 use ostler_sasl::{Credential, Failure, ServerSession, Step};
-use ostler_types::time::MonoTime;
+use ostler_tree::State;
+use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
+use crate::auth::Resume;
 use crate::frontend::limits::refusals::ErrorBody;
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::decoder::{HEAD_BYTES, Head};
@@ -140,8 +142,21 @@ impl Frontend {
         if connection.auth.len() > before && connection.has_replicated_session() {
             let (session, generation) = (connection.session, connection.generation);
             self.settings.recorder.identified(session, generation, &connection.auth);
+            if !self.settings.auth.required.is_empty() && self.is_authenticated(id) {
+                self.settings.auth.failed_resumes.forget(session);
+            }
         }
         added
+    }
+
+    /// Records a resume on a server that requires an identity.
+    #[cold]
+    pub(super) fn note_resume(&self, id: ConnId, state: &State, now: MonoTime) {
+        let (session, failed) = (self.connections[id].session, &self.settings.auth.failed_resumes);
+        match state.session(session).filter(|_| !self.is_authenticated(id)) {
+            Some(row) => failed.record(Resume::new(session, row, now), |it| state.session(it).is_some()),
+            None => failed.forget(session),
+        }
     }
 
     /// Handles the next SASL token of a client. A connection can log in once; later tokens fail.
@@ -235,7 +250,10 @@ impl Frontend {
         now: MonoTime,
     ) -> bool {
         let Some(Head { xid, operation, .. }) = Head::decode(rest, false) else { return false };
-        if operation.kind() == Kind::Auth {
+        // Each of these requests renews the session, so they cannot go on for ever.
+        let connection = &self.connections[id];
+        let since = connection.activity.attached;
+        if operation.kind() == Kind::Auth && now.since(since) <= Millis::from(connection.timeout_ms) {
             return false;
         }
         let required = self.settings.auth.required.join(" or ");
@@ -416,6 +434,21 @@ mod tests {
         let (mut frontend, id) = requiring(&["sasl", "digest"], false);
         call(&mut frontend, id, &digest);
         assert_eq!(call(&mut frontend, id, &get("/", false)).0, None, "one of them is enough");
+    }
+
+    #[test]
+    fn other_identities_keep_a_session_only_for_a_timeout() {
+        let (mut frontend, id) = requiring(&["sasl"], false);
+        let digest = Request::Auth { scheme: Some("digest".into()), auth: Some(b"bob:x") };
+        let step = Millis::from(frontend.connections[id].timeout_ms * 2 / 5);
+        for (now, end) in [
+            (START + step, None),
+            (START + step + step, None),
+            (START + step + step + step, Some(ConnectionEnd::AuthFailed)),
+        ] {
+            send(&mut frontend, id, &digest, now);
+            assert_eq!(frontend.end_of(id), end);
+        }
     }
 
     /// Starts a login whose first step runs outside the frontend, as with Kerberos, which would need a server of its

@@ -409,6 +409,7 @@ impl Handshake {
         }
         let mut encryption =
             TlsStream::new(keys.current().accepting.config.clone()).map_err(HandshakeFailure::Tls)?;
+        encryption.hello = keys.register_hello(bytes);
         let mut early = Vec::new();
         let opened = encryption.open(bytes, &mut early);
         self.encryption = Some(encryption);

@@ -135,13 +135,14 @@ impl MemoryLimits {
     }
 
     /// Returns only those limits at which the kernel may kill the process: neither `memory.high`, nor the limit of a cgroup that
-    /// may swap. The setting counts, because it may stand for a [hidden](Self::may_be_hidden) limit.
+    /// may swap. The setting counts only where it may stand for a [hidden](Self::may_be_hidden) limit.
     pub(super) fn fatal(mut self) -> MemoryLimits {
+        let setting = self.setting.take().filter(|_| self.may_be_hidden());
         let has_swap = kib(&self.fields("proc/meminfo"), "SwapFree:").is_some_and(|free| free > 0);
         if has_swap && self.groups.iter().all(Cgroup::may_swap) {
             self.groups.clear();
         }
-        MemoryLimits { counts_high: false, ..self }
+        MemoryLimits { setting, counts_high: false, ..self }
     }
 
     /// Whether no limit is set or visible, while a cgroup namespace hides ancestors that may have one. Version 1 reports their limits.
@@ -348,7 +349,7 @@ mod tests {
                 .with("sys/fs/cgroup/memory.high", "104857600")
                 .with("sys/fs/cgroup/memory.swap.max", swap_max)
                 .with("proc/meminfo", &MACHINE.replace("   0 kB", &format!("{swap_free} kB")));
-            let limits = MemoryLimits::find(root.0.path(), None).fatal();
+            let limits = MemoryLimits::find(root.0.path(), NonZeroU64::new(MIB)).fatal();
             assert_eq!(limits.read().unwrap().limit, expected_mib * MIB);
         }
     }

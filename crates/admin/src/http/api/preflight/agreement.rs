@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_diagnosis::health::listed;
 use ostler_diagnosis::health::note::{Kind, Note};
 use ostler_engine::AuthSettings;
+use ostler_platform::tls::Audience;
 use serde::{Deserialize, Serialize};
 
 use super::handshake::Party;
@@ -36,6 +37,15 @@ const COMPARED: [&str; 20] = [
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 
+/// The names under which the trusted and the revoked certificates are compared.
+const STORES: [(Audience, [&str; 2]); 2] = [
+    (Audience::Clients, ["the contents of ssl.trustStore.location", "the revocations of ostler.ssl.crlFile"]),
+    (
+        Audience::Servers,
+        ["the contents of ssl.quorum.trustStore.location", "the revocations of ostler.ssl.quorum.crlFile"],
+    ),
+];
+
 /// The settings of one server. One that it lacks, such as a TLS setting without TLS, is not compared.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(super) struct Settings {
@@ -55,6 +65,13 @@ impl Settings {
             values: compared().map(|(name, value)| (name.to_owned(), value)).collect(),
             digests: BTreeMap::new(),
         };
+        for (audience, names) in STORES {
+            let set = context.server.metrics.certificates().get(audience).map(|keys| keys.current());
+            let values = set.as_ref().and_then(|set| set.stores.fingerprints()).into_iter().flatten();
+            own.values.extend(
+                names.into_iter().zip(values).map(|(name, value)| (name.to_owned(), value.as_str().into())),
+            );
+        }
         let proofs = running.digests(b"");
         for (name, value) in secrets_of(&context.authenticator.settings()) {
             for (proof, digest) in proofs.iter().zip(running.digests(&[name.as_bytes(), &value].concat())) {
@@ -95,8 +112,12 @@ pub(super) fn differences(all: &BTreeMap<i64, Settings>) -> Vec<Note> {
             by_name.entry(name).or_default().entry(value).or_default().push(id);
         }
     }
-    // Each server may have its own super user, as with the Helm chart.
-    by_name.retain(|name, groups| *name != SUPER_DIGEST || groups.len() < all.len());
+    // Each server may have its own super user, as with the Helm chart, and a trust store with its own certificate or without it.
+    by_name.retain(|name, groups| {
+        let is_trust_store = STORES.iter().any(|(_, [trusted, _])| *name == trusted);
+        let may_be_own = *name == SUPER_DIGEST || is_trust_store && groups.len() > 2;
+        !may_be_own || groups.values().any(|ids| ids.len() > 1)
+    });
     let mut by_groups: BTreeMap<BTreeSet<Vec<i64>>, Vec<String>> = BTreeMap::new();
     for (name, groups) in by_name.into_iter().filter(|(_, groups)| groups.len() > 1) {
         by_groups.entry(groups.into_values().collect()).or_default().push(name.clone());

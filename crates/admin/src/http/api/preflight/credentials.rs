@@ -16,7 +16,8 @@ const USERS: &str = "SASL users";
 /// Takes the settings of `next` that need no restart. Returns those that stay because the new ones are unusable, each with the cause.
 pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static str, String)> {
     let (old, wanted) = (context.authenticator.settings(), logins::auth_settings(next, None));
-    let mut new = AuthSettings { admins: wanted.admins, ..AuthSettings::clone(&old) };
+    let mut new =
+        AuthSettings { admins: wanted.admins, failed_resumes: Arc::default(), ..AuthSettings::clone(&old) };
     let mut failures = Vec::new();
     // The digests for another algorithm wait for the restart.
     if (wanted.digest_enabled, wanted.digest_algorithm) == (old.digest_enabled, old.digest_algorithm) {
@@ -39,7 +40,15 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
             {
                 Ok(read) if read.mechanism.may_wait() => failures
                     .push((USERS, "the JAAS file now asks for Kerberos; restart the server".to_owned())),
-                Ok(read) => sasl.mechanism = read.mechanism,
+                Ok(read) => {
+                    match read.mechanism.warnings().iter().find(|it| !sasl.mechanism.warnings().contains(it))
+                    {
+                        Some(mistake) => {
+                            failures.push((USERS, format!("{}: {mistake}", running.jaas_file.display())))
+                        }
+                        None => sasl.mechanism = read.mechanism,
+                    }
+                }
                 Err(error) => failures.push((USERS, error.to_string())),
             }
         }

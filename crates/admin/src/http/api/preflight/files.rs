@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use ostler_config::{ServerConfig, read_file};
+use ostler_config::{Overrides, ServerConfig, read_file};
 use ostler_platform::file_watch::FileWatch;
 use ostler_platform::tls::{Audience, Certificates};
 use ostler_runtime::bootstrap::start_files::StartFiles;
@@ -83,11 +83,14 @@ impl Files {
         let Some(file) = &context.server.config.file else { return false };
         let mut paths = vec![file.path.clone(), self.config.data.data_dir.join("myid")];
         paths.extend(self.config.ensemble.as_ref().and_then(|ensemble| ensemble.dynamic_file.clone()));
+        paths.extend(file.overrides.jvm_flags.files.iter().cloned());
         // An invalid configuration may name other files.
         if !self.config_watch.has_changed(&paths) && self.config_failure.is_none() {
             return false;
         }
-        let read = read_file(&file.path, &file.overrides).map_err(|error| error.public_text());
+        let overrides =
+            Overrides { jvm_flags: file.overrides.jvm_flags.read_again(), ..file.overrides.clone() };
+        let read = read_file(&file.path, &overrides).map_err(|error| error.public_text());
         let checked = read.and_then(|loaded| {
             super::host::check_membership(&context.server, &loaded.config).map(|()| loaded.config)
         });

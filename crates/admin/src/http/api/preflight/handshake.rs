@@ -10,7 +10,7 @@ use ostler_peers::{NameDefault, Secrets, SharedSecrets};
 use ostler_platform::tls::Audience;
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_tls::rustls::pki_types::CertificateDer;
-use ostler_tls::{Side, Stores, host_names, is_for_host, may_be_server};
+use ostler_tls::{ClientHello, Side, Stores, host_names, is_for_host, may_be_server};
 use serde::{Deserialize, Serialize};
 
 use crate::handle::ServerHandle;
@@ -24,6 +24,7 @@ pub(super) struct Party {
     security: QuorumSecurity,
     stores: Option<Stores>,
     secrets: SharedSecrets,
+    optional_secrets: SharedSecrets,
 }
 
 /// Whatever a handshake would show of a [`Party`].
@@ -34,7 +35,13 @@ pub(in crate::http::api) struct Offer {
     /// In base64. Empty if it accepts no TLS.
     chain: Vec<String>,
     cipher_suites: Vec<u16>,
+    /// Its ClientHello, in base64. Empty before release 0.7.0.
+    #[serde(default)]
+    hello: String,
     proofs: Vec<String>,
+    /// For the secrets that it does not require.
+    #[serde(default)]
+    optional_proofs: Vec<String>,
     /// Whether it would send its secret to a member without one.
     delivers_secret: bool,
 }
@@ -45,7 +52,16 @@ impl Offer {
     }
 
     fn shares_secret(&self, other: &Offer) -> bool {
-        self.proofs.iter().any(|proof| other.proofs.contains(proof))
+        let mut ours = self.proofs.iter().chain(&self.optional_proofs);
+        ours.any(|proof| other.proofs.contains(proof) || other.optional_proofs.contains(proof))
+    }
+
+    /// Whether a server with these stores would answer its first message.
+    fn is_answered_by(&self, stores: &Stores) -> bool {
+        match BASE64.decode(&self.hello) {
+            Ok(hello) if !hello.is_empty() => stores.answers(&ClientHello(hello)),
+            _ => stores.cipher_suites().iter().any(|suite| self.cipher_suites.contains(suite)),
+        }
     }
 }
 
@@ -53,15 +69,24 @@ impl Party {
     pub(super) fn running(server: &ServerHandle) -> Party {
         let keys = server.metrics.certificates().get(Audience::Servers);
         let secrets = server.peers().map(|peers| peers.secrets()).unwrap_or_default();
-        Party::new(&server.config, keys.map(|keys| Stores::clone(&keys.current().stores)), secrets)
+        let party =
+            Party::new(&server.config, keys.map(|keys| Stores::clone(&keys.current().stores)), secrets);
+        Party {
+            optional_secrets: server.peers().map(|peers| peers.optional_secrets()).unwrap_or_default(),
+            ..party
+        }
     }
 
     pub(super) fn next(config: &ServerConfig, files: &StartFiles) -> Result<Party, String> {
-        let secrets =
-            Secrets { configured: files.secrets.clone(), directory: Some(directories(&config.data).0) };
+        let secrets = Secrets {
+            configured: files.secrets.clone(),
+            optional: Vec::new(),
+            directory: Some(directories(&config.data).0),
+        };
         let secrets = SharedSecrets::load(&secrets)
             .map_err(|error| format!("cannot read the stored quorum secret: {error}"))?;
-        Ok(Party::new(config, files.servers.as_ref().map(|set| Stores::clone(&set.stores)), secrets))
+        let party = Party::new(config, files.servers.as_ref().map(|set| Stores::clone(&set.stores)), secrets);
+        Ok(Party { optional_secrets: SharedSecrets::of(&files.optional_secrets), ..party })
     }
 
     fn new(config: &ServerConfig, stores: Option<Stores>, secrets: SharedSecrets) -> Party {
@@ -71,7 +96,7 @@ impl Party {
             (names.accepting, names.connecting) =
                 (default.apply(names.accepting), default.apply(names.connecting));
         }
-        Party { security, stores, secrets }
+        Party { security, stores, secrets, optional_secrets: SharedSecrets::default() }
     }
 
     pub(super) fn with_stores(&self, stores: &Stores) -> Party {
@@ -80,8 +105,7 @@ impl Party {
 
     /// Returns the MAC of `value` under each secret, so that guessing the value requires a secret.
     pub(super) fn digests(&self, value: &[u8]) -> Vec<String> {
-        let macs = self.secrets.authenticate(&[b"ostler comparison\0", value].concat());
-        macs.iter().map(|mac| BASE64.encode(&mac[..12])).collect()
+        digests(&self.secrets, value)
     }
 
     pub(super) fn offer(&self) -> Offer {
@@ -91,7 +115,9 @@ impl Party {
             accepts_plaintext: *is_unified || !has_tls,
             chain: self.stores.iter().flat_map(Stores::chain).map(|der| BASE64.encode(der)).collect(),
             cipher_suites: self.stores.as_ref().map(Stores::cipher_suites).unwrap_or_default(),
+            hello: self.stores.as_ref().map(|stores| BASE64.encode(&stores.hello().0)).unwrap_or_default(),
             proofs: self.digests(b""),
+            optional_proofs: digests(&self.optional_secrets, b""),
             delivers_secret: secret_file.is_none() && logins.is_none(),
         }
     }
@@ -116,14 +142,14 @@ impl Party {
             || theirs.proofs.is_empty() && ours.delivers_secret)
         {
             return Some(format!(
-                "servers {own} and {other} would have no quorum secret in common; keep the old secret beside the new one until all servers have restarted"
+                "servers {own} and {other} would have no quorum secret in common; keep the old secret beside the new one until all servers have restarted, and turn quorum.auth.serverRequireSasl off before the other quorum.auth settings"
             ));
         }
         if theirs.connects_with_tls
-            && !ours.cipher_suites.iter().any(|suite| theirs.cipher_suites.contains(suite))
+            && self.stores.as_ref().is_some_and(|stores| !theirs.is_answered_by(stores))
         {
             return Some(format!(
-                "servers {own} and {other} would have no protocol and cipher suite in common; compare their ssl.quorum settings"
+                "servers {own} and {other} would have no protocol, cipher suite and type of key in common; compare their ssl.quorum settings"
             ));
         }
         let cause = self.certificate_refusal(theirs, hosts)?;
@@ -179,6 +205,11 @@ impl Party {
     }
 }
 
+fn digests(secrets: &SharedSecrets, value: &[u8]) -> Vec<String> {
+    let macs = secrets.authenticate(&[b"ostler comparison\0", value].concat());
+    macs.iter().map(|mac| BASE64.encode(&mac[..12])).collect()
+}
+
 fn resolve(hosts: &[String]) -> impl Iterator<Item = IpAddr> {
     let names = hosts.iter().filter(|host| !host.contains('*')).take(MAX_NAMES);
     names
@@ -225,7 +256,7 @@ mod tests {
                 ostler_config::parse("zoo.cfg", text.as_bytes(), &Default::default()).unwrap().config;
             let secrets = Secrets {
                 configured: secrets.iter().map(|text| Secret::new(text)).collect(),
-                directory: None,
+                ..Secrets::default()
             };
             Party::new(
                 &config,
@@ -235,7 +266,12 @@ mod tests {
         };
         let host = "10.0.0.1";
         let with = |lines: &'static str| -> Server<'_> { (lines, 0, host, &[0], &["old"]) };
-        let cases: [(Server<'_>, Server<'_>, &str); 13] = [
+        let cases: [(Server<'_>, Server<'_>, &str); 14] = [
+            (
+                with("sslQuorum=true\nssl.quorum.ciphersuites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+                with(TLS),
+                "type of key in common",
+            ),
             (with("portUnification=true"), with(""), ""),
             (with("portUnification=true\nsslQuorum=true"), with("portUnification=true"), ""),
             (with("portUnification=true\nsslQuorum=true"), with(""), "does not accept"),

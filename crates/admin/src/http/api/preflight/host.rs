@@ -11,7 +11,7 @@ use ostler_datadir::recovery::{RecoveryError, directories};
 use ostler_engine::address_book::agrees_with;
 use ostler_engine::identity::share_address;
 use ostler_platform::listen::{self, PortUse};
-use ostler_runtime::limits::memory::MemoryUsage;
+use ostler_runtime::limits::memory::{LimitSource, MemoryUsage, limit_at_start};
 use ostler_storage::{RealDisk, stored_identity};
 use ostler_tree::has_address;
 use ostler_types::member::ServerSpec;
@@ -77,15 +77,21 @@ pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), St
     check_ports(server, next)
 }
 
-/// The running limit keeps the data within what a start can load, but a lower one does not.
+/// The data must fit into a lower limit, and into a setting that a start enforces. An observer's limit does not stop its growth.
 fn check_memory(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
     let bytes = |config: &ServerConfig| {
         if let MemoryLimit::AtMost(bytes) = config.memory_limit { bytes.get() } else { u64::MAX }
     };
-    let needed = MemoryUsage::needed_for(server.state.footprint()).min(bytes(&server.config));
+    let mut needed = MemoryUsage::needed_for(server.state.footprint());
+    let at_start = || limit_at_start(next.memory_limit).filter(|usage| usage.whose == LimitSource::Setting);
+    let is_exceeded =
+        || at_start().is_some_and(|usage| server.state.footprint() + usage.reserve() > usage.limit);
+    if bytes(next) < needed && !is_exceeded() {
+        needed = needed.min(bytes(&server.config));
+    }
     if bytes(next) < needed {
         return Err(format!(
-            "its data may not fit into the new ostler.memoryLimit; set at least {}M",
+            "its data may not fit into ostler.memoryLimit; set at least {}M",
             needed.div_ceil(1 << 20)
         ));
     }

@@ -1,11 +1,8 @@
-//! System properties in the values of a JAAS file.
-
-/// A value names a property that is not set, or consists of empty ones only.
-pub(super) struct Unset;
+//! System properties in the values and the path of a JAAS file.
 
 /// Replaces each `${name}` in `value` with the result of `property`, and `${/}` with a slash, as Java does. `${{...}}`
-/// and an unterminated `${` are left unchanged.
-pub(super) fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, Unset> {
+/// and an unterminated `${` are left unchanged. Returns `None` if a property is not set, or if the value consists of empty ones.
+pub fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let mut expanded = String::with_capacity(value.len());
     let mut rest = value;
     while let Some((before, from)) = rest.find("${").map(|at| rest.split_at(at)) {
@@ -19,12 +16,12 @@ pub(super) fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> 
         match &reference[2..reference.len() - 1] {
             _ if kept => expanded.push_str(reference),
             "/" => expanded.push('/'),
-            name => expanded.push_str(&property(name).ok_or(Unset)?),
+            name => expanded.push_str(&property(name)?),
         }
         rest = after;
     }
     expanded.push_str(rest);
-    if expanded.is_empty() && !value.is_empty() { Err(Unset) } else { Ok(expanded) }
+    (!expanded.is_empty() || value.is_empty()).then_some(expanded)
 }
 
 #[cfg(test)]
@@ -51,7 +48,7 @@ mod tests {
             ("${none}", None),
             ("${missing}", None),
         ] {
-            assert_eq!(expand(value, &property).ok().as_deref(), expected, "{value}");
+            assert_eq!(expand(value, &property).as_deref(), expected, "{value}");
         }
     }
 }

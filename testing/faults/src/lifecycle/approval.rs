@@ -113,7 +113,7 @@ impl Operator {
         Ok(())
     }
 
-    fn ask(&mut self, adviser: Adviser, id: u8) -> Result<bool> {
+    pub fn ask(&mut self, adviser: Adviser, id: u8) -> Result<bool> {
         match adviser {
             Adviser::UpgradeCheck => {
                 let output = self.site.run(&[

@@ -75,6 +75,15 @@ pub const CASES: &[(&str, &str)] = &[
     ("large-packets", "form 1,2,3; settle; move-leader 1; filter large-packets; try upgrade-check 1"),
     ("observer-behind-leader", "form 1,2,3,4o; settle; move-leader 1; filter observers; try upgrade-check 1"),
     ("ca-rotation", "with tls; form 1,2,3; renew 1,2,3 good; rotate-ca 1; reset-links"),
+    (
+        "unusable-cipher-suites",
+        "preset secure-port; preset tls12; form 1,2,3; switch rsa-suites; switch tls13; switch required-logins",
+    ),
+    (
+        "quorum-sasl-off",
+        "preset logins; preset quorum-sasl; preset learner-sasl; preset server-sasl; form 1,2,3; \
+         switch server-sasl; switch learner-sasl; switch quorum-sasl",
+    ),
     ("rolling-changes", "form 1,2,3; roll setting; roll tls"),
 ];
 

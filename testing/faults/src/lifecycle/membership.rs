@@ -11,6 +11,7 @@ use super::members::{Members, spare};
 use super::operator::Operator;
 use super::site::{Site, TIMEOUT};
 use super::step::{Mistake, Release, Setup};
+use super::switches::JAAS;
 use crate::Result;
 
 /// Snapshots are frequent, so that servers also catch up and restart from them.
@@ -225,6 +226,14 @@ impl Operator {
             settings.insert("ssl.quorum.keyStore.location", path(KEYS));
             settings.insert("ssl.quorum.trustStore.location", path(TRUST));
         }
+        if let Some(port) = settings.get_mut("secureClientPort") {
+            let address = self.site.host(host).standalone_address();
+            *port = address.port().to_string();
+            settings.insert("secureClientPortAddress", address.ip().to_string());
+            settings.insert("ssl.keyStore.location", path(KEYS));
+            settings.insert("ssl.trustStore.location", path(TRUST));
+        }
+        settings.entry("ostler.jaasFile").and_modify(|file| *file = path(JAAS));
         let settings = settings.iter().map(|(key, value)| format!("{key}={value}\n"));
         let lines: String =
             settings.chain(places.iter().map(|(id, place)| format!("server.{id}={place}\n"))).collect();

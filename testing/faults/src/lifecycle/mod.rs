@@ -28,6 +28,7 @@ mod settle;
 mod shrink;
 mod site;
 mod step;
+mod switches;
 mod trial;
 
 pub use args::Arguments;

@@ -185,6 +185,8 @@ impl Operator {
             Step::Filter(filter) => self.filter(filter),
             Step::Repair => self.repair(),
             Step::Roll(change) => self.roll(change),
+            Step::Preset(switch) => self.toggle(switch).map(|()| true),
+            Step::Switch(switch) => self.switch(switch),
             Step::RotateCa(id) => self.rotate_authority(id),
             Step::Backup => self.back_up(),
             Step::Rebuild { source, ref on, ref beside } => self.rebuild(source, on, beside),

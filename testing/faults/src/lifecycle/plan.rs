@@ -18,7 +18,7 @@ impl Plan {
         let mut rest = steps.iter().skip_while(|step| step.is_preparation());
         if !matches!(rest.next(), Some(Step::Form(_))) {
             return Err(
-                "a plan needs a `form` step, which only `install`, `with` and `standalone` may precede"
+                "a plan needs a `form` step, which only `install`, `with`, `preset` and `standalone` may precede"
                     .into(),
             );
         }

@@ -79,7 +79,7 @@ impl Operator {
         Ok(true)
     }
 
-    fn leader_last(&self) -> Vec<u8> {
+    pub fn leader_last(&self) -> Vec<u8> {
         let (mut ids, leader) = (self.members.ids(), self.site.leader());
         ids.sort_by_key(|&id| Some(id) == leader);
         ids
@@ -88,7 +88,7 @@ impl Operator {
     fn roll_setting(&mut self, key: &'static str, value: String) -> Result<()> {
         self.settings.insert(key, value);
         for id in self.leader_last() {
-            self.site.host(id).server.configure(&self.ensemble_file(id, &self.places(&self.members)))?;
+            self.write_file(id)?;
             self.require_approval(id)?;
         }
         Ok(())

@@ -1,15 +1,18 @@
 //! Generates the plan of a seed. The plan does not depend on the options of the run.
 
+use std::collections::BTreeSet;
+
 use clap::ValueEnum;
 use fastrand::Rng;
 
 use super::members::{HOSTS, Members, list, spare};
 use super::plan::Plan;
-use super::step::{Change, Damage, Renewal};
+use super::step::{Change, Damage, Renewal, Switch};
 use crate::plans::plan::name;
 
 const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
-/// From this seed on, the first ten of every forty are about files and certificates, and the last ten about a copy that lives on.
+/// From this seed on, the first ten of every forty are about files and certificates, the third ten about TLS and SASL settings, and the last
+/// ten about a copy that lives on.
 const FIRST_MAINTENANCE_SEED: u64 = 200;
 
 pub fn plan(seed: u64) -> Plan {
@@ -19,6 +22,10 @@ pub fn plan(seed: u64) -> Plan {
     let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
     if seed >= FIRST_MAINTENANCE_SEED && seed % 40 >= 30 {
         generator.life_of_a_copy(length);
+        return generator.finish();
+    }
+    if seed >= FIRST_MAINTENANCE_SEED && seed % 40 >= 20 {
+        generator.switches();
         return generator.finish();
     }
     let is_maintenance = seed >= FIRST_MAINTENANCE_SEED && seed % 40 < 10;
@@ -134,6 +141,40 @@ impl Generator {
                 10 => self.push(format!("wipe {other}")),
                 _ => self.change_members(),
             }
+        }
+    }
+
+    /// Begins with settings that work, and toggles a few at random. Each takes a rolling restart, so the plan is short.
+    fn switches(&mut self) {
+        let groups = [
+            ("secure-port", 3),
+            ("optional-certificates", 2),
+            ("logins", 3),
+            ("logins quorum-sasl learner-sasl server-sasl", 2),
+            ("quorum-tls", 2),
+            ("unification", 2),
+            (self.pick(["tls12", "tls13", "rsa-suites"]), 2),
+            (self.pick(["quorum-tls12", "quorum-tls13", "quorum-rsa-suites"]), 2),
+        ];
+        let chosen = groups.into_iter().filter(|&(_, in_four)| self.rng.u8(..4) < in_four);
+        let presets = BTreeSet::from_iter(chosen.flat_map(|(names, _)| names.split(' ')));
+        self.steps.extend(presets.iter().map(|name| format!("preset {name}")));
+        self.push("form 1,2,3");
+        let length = (self.steps.len() + 4).max(*STEPS.start());
+        while self.steps.len() < length {
+            let (sasl, tls) = (
+                ["quorum-sasl", "learner-sasl", "server-sasl"],
+                ["unification", "quorum-tls", "unification"],
+            );
+            let mut names = match self.rng.u8(..8) {
+                0 => sasl.map(str::to_owned).to_vec(),
+                1 => tls.map(str::to_owned).to_vec(),
+                _ => vec![name(self.pick(Switch::value_variants()))],
+            };
+            if presets.contains("server-sasl") {
+                names.reverse();
+            }
+            self.steps.extend(names.iter().map(|name| format!("switch {name}")));
         }
     }
 
@@ -428,8 +469,6 @@ impl Generator {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]
@@ -443,6 +482,6 @@ mod tests {
                 steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
             );
         }
-        assert_eq!(kinds.len(), 43, "{kinds:?}");
+        assert_eq!(kinds.len(), 45, "{kinds:?}");
     }
 }

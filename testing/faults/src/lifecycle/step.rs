@@ -16,6 +16,8 @@ pub enum Step {
     /// Installs another program on all hosts.
     Install(Release),
     With(Setup),
+    /// Gives the hosts a setting from the beginning.
+    Preset(Switch),
     /// Runs a host without server lines. If `is_written`, a client creates a znode on it.
     Standalone {
         host: u8,
@@ -60,6 +62,8 @@ pub enum Step {
     Repair,
     /// Makes a change in rolling restarts.
     Roll(Change),
+    /// Toggles a setting in rolling restarts, which may fail.
+    Switch(Switch),
     /// Replaces the authority, and restarts this server in each phase.
     RotateCa(u8),
     Backup,
@@ -173,6 +177,25 @@ pub enum Change {
     Secret,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    SecurePort,
+    OptionalCertificates,
+    Tls12,
+    Tls13,
+    RsaSuites,
+    Logins,
+    RequiredLogins,
+    QuorumTls,
+    Unification,
+    QuorumTls12,
+    QuorumTls13,
+    QuorumRsaSuites,
+    QuorumSasl,
+    LearnerSasl,
+    ServerSasl,
+}
+
 /// The command that makes a new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Source {
@@ -220,7 +243,7 @@ pub enum Victim {
 impl Step {
     /// Whether the step precedes `form`.
     pub fn is_preparation(&self) -> bool {
-        matches!(self, Step::Install(_) | Step::With(_) | Step::Standalone { .. })
+        matches!(self, Step::Install(_) | Step::With(_) | Step::Preset(_) | Step::Standalone { .. })
     }
 
     /// Whether the step may run without a repair before it.
@@ -287,6 +310,8 @@ impl FromStr for Step {
             ["filter", filter] => Step::Filter(Filter::from_str(filter, false)?),
             ["repair"] => Step::Repair,
             ["roll", change] => Step::Roll(Change::from_str(change, false)?),
+            ["preset", switch] => Step::Preset(Switch::from_str(switch, false)?),
+            ["switch", switch] => Step::Switch(Switch::from_str(switch, false)?),
             ["rotate-ca", id] => Step::RotateCa(host(id)?),
             ["backup"] => Step::Backup,
             [source @ ("restore" | "recover"), on] => {
@@ -372,6 +397,8 @@ impl fmt::Display for Step {
             Step::Filter(filter) => write!(f, "filter {}", name(filter)),
             Step::Repair => f.write_str("repair"),
             Step::Roll(change) => write!(f, "roll {}", name(change)),
+            Step::Preset(switch) => write!(f, "preset {}", name(switch)),
+            Step::Switch(switch) => write!(f, "switch {}", name(switch)),
             Step::RotateCa(host) => write!(f, "rotate-ca {host}"),
             Step::Backup => f.write_str("backup"),
             Step::Rebuild { source, on, beside } if beside.is_empty() => {

@@ -7,6 +7,7 @@ Each directory here stands for the commit it is named after and brings its own c
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +20,7 @@ sys.path.insert(0, str(HERE))
 
 import copied  # noqa: E402
 import outcomes  # noqa: E402
+import restored  # noqa: E402
 import toolchain  # noqa: E402
 import upgrade  # noqa: E402
 from servers import free_ports  # noqa: E402
@@ -72,6 +74,7 @@ def run(kit: Kit) -> list[outcomes.Case]:
                 if (release / "reload").is_file() and upgrade.is_built(release.name):
                     line = command(release / "reload", str(upgrade.program(release.name)), binary)
                     cases.append(run_check(f"{release.name}.reload", line, environment, log))
+        cases += [run_restored(check, Path(binary), kit.work("restored", check.__name__)) for check in restored.CHECKS]
     return cases + [case.result() for case in pending]
 
 
@@ -104,6 +107,18 @@ def run_upgrades(release: str, binary: Path, room: Path) -> list[outcomes.Case]:
 def run_upgrade(name: str, check: Callable[[Path, Path, Path], None], release: str, binary: Path, room: Path) -> outcomes.Case:
     try:
         check(upgrade.program(release), binary, room)
+    except (AssertionError, TimeoutError, subprocess.SubprocessError, toolchain.SetupError) as error:
+        return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
+    return outcomes.Case(name, outcomes.PASSED)
+
+
+def run_restored(check: Callable[[Path, Path], None], binary: Path, room: Path) -> outcomes.Case:
+    name = f"restored.{check.__name__}"
+    shutil.rmtree(room, ignore_errors=True)
+    try:
+        check(binary, room)
+    except restored.NotApplicableError as reason:
+        return outcomes.Case(name, outcomes.SKIPPED, str(reason))
     except (AssertionError, TimeoutError, subprocess.SubprocessError, toolchain.SetupError) as error:
         return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
     return outcomes.Case(name, outcomes.PASSED)

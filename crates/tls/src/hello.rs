@@ -36,9 +36,9 @@ impl ClientHello {
         Some(hasher.finish())
     }
 
-    /// Lets a server answer: it selects the protocol and the cipher suite, and signs with its key. `None` means success.
-    pub(crate) fn refusal_by(&self, server: Arc<ServerConfig>) -> Option<Error> {
-        read(&self.0)?.into_connection(server).err().map(|(error, _)| error)
+    /// Lets a server answer: it selects the protocol and the cipher suite, and signs with its key.
+    pub(crate) fn is_answered_by(&self, server: Arc<ServerConfig>) -> bool {
+        read(&self.0).is_some_and(|accepted| accepted.into_connection(server).is_ok())
     }
 }
 

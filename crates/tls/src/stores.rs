@@ -2,9 +2,9 @@
 
 mod checks;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
@@ -38,6 +38,8 @@ pub struct Stores {
     /// Made on first use.
     hello: Arc<OnceLock<ClientHello>>,
     fingerprints: Arc<OnceLock<[String; 2]>>,
+    /// By the offer of a ClientHello. Each answer costs a signature, and the same ones are tried every few seconds.
+    answers: Arc<Mutex<BTreeMap<u64, bool>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,8 +106,8 @@ impl Stores {
             settings.trust(&provider, &mut Vec::new()).ok()
         };
         let own = settings.key_store.as_ref().map(|store| own_key(store, &mut warnings)).transpose()?;
-        let (settings, hello, fingerprints) = (settings.clone(), Arc::default(), Arc::default());
-        Ok(Stores { settings, provider, versions, own, trust, warnings, hello, fingerprints })
+        let (settings, (hello, fingerprints, answers)) = (settings.clone(), Default::default());
+        Ok(Stores { settings, provider, versions, own, trust, warnings, hello, fingerprints, answers })
     }
 
     /// Fails if a PEM file ends inside a section. A start ignores such a rest, but a running server has the complete contents.

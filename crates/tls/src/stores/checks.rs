@@ -1,6 +1,6 @@
 //! Tries handshakes in memory. The peers' keys are not at hand, so their first message and their certificates are tried separately.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -18,6 +18,8 @@ type Chain<'a> = &'a [CertificateDer<'a>];
 
 /// Importing a public authority into the trust store would admit all of its certificates as clients.
 const UNKNOWN_ISSUER: &str = "check its issuer and its intermediate certificates. If the clients trust them, a restart puts it into use";
+
+const MAX_ANSWERS: usize = 1_000;
 
 impl Stores {
     /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
@@ -42,7 +44,14 @@ impl Stores {
 
     /// Whether a server with these stores finds a protocol, a cipher suite and a signature for the sender of this message.
     pub fn answers(&self, hello: &ClientHello) -> bool {
-        self.server_config().is_ok_and(|config| hello.refusal_by(Arc::new(config)).is_none())
+        let Some(offer) = ClientHello::offer_in(&hello.0) else { return false };
+        let mut known = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= MAX_ANSWERS {
+            known.clear();
+        }
+        *known.entry(offer).or_insert_with(|| {
+            self.server_config().is_ok_and(|config| hello.is_answered_by(Arc::new(config)))
+        })
     }
 
     /// Returns the cause and the remedy if no client at all could complete a handshake.

@@ -141,7 +141,14 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
             .or_else(|| clients::lockout(context, &files.config, loaded));
         problem("it might not serve after a restart", cause)
     })
-    .or_else(|| problem("it would accept revoked certificates after a restart", readmission()));
+    .or_else(|| problem("it would accept revoked certificates after a restart", readmission()))
+    .or_else(|| {
+        let cause = credentials::new_mistake(
+            loaded.logins.as_ref()?,
+            context.authenticator.settings().sasl.as_ref()?,
+        );
+        problem("a restart would change its users", cause)
+    });
     (Vec::from_iter(problem), round)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ostler_config::{SaslConfig, ServerConfig};
-use ostler_engine::AuthSettings;
+use ostler_engine::{AuthSettings, SaslSettings};
 use ostler_runtime::bootstrap::start_files::is_pipe;
 use ostler_runtime::client_io::logins;
 
@@ -40,15 +40,10 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
             {
                 Ok(read) if read.mechanism.may_wait() => failures
                     .push((USERS, "the JAAS file now asks for Kerberos; restart the server".to_owned())),
-                Ok(read) => {
-                    match read.mechanism.warnings().iter().find(|it| !sasl.mechanism.warnings().contains(it))
-                    {
-                        Some(mistake) => {
-                            failures.push((USERS, format!("{}: {mistake}", running.jaas_file.display())))
-                        }
-                        None => sasl.mechanism = read.mechanism,
-                    }
-                }
+                Ok(read) => match new_mistake(&read, sasl) {
+                    Some(cause) => failures.push((USERS, cause)),
+                    None => sasl.mechanism = read.mechanism,
+                },
                 Err(error) => failures.push((USERS, error.to_string())),
             }
         }
@@ -60,6 +55,15 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
         tracing::error!("the new {what} cannot be used, so nothing changes: {cause}");
     }
     failures
+}
+
+/// Returns the cause and the remedy if the `new` users have a warning that the `old` ones lack. The text is public, so it names no user.
+pub(super) fn new_mistake(new: &SaslSettings, old: &SaslSettings) -> Option<String> {
+    let is_new = new.mechanism.warnings().iter().any(|warning| !old.mechanism.warnings().contains(warning));
+    is_new.then(|| {
+        "a user in the JAAS file has an empty password or two entries; correct the one that the log names"
+            .to_owned()
+    })
 }
 
 fn install(context: &Context, auth: AuthSettings) {

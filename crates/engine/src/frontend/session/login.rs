@@ -446,6 +446,7 @@ mod tests {
             (START + step + step, None),
             (START + step + step + step, Some(ConnectionEnd::AuthFailed)),
         ] {
+            frontend.settings.lease.renew(now);
             send(&mut frontend, id, &digest, now);
             assert_eq!(frontend.end_of(id), end);
         }

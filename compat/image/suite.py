@@ -340,6 +340,19 @@ def a_command_that_writes_its_own_zoo_cfg(test: Test) -> None:
     answers(server, "curl", "http://localhost:8080/commands/sysp", expected="8388608")
 
 
+def options_that_the_jvm_splits(test: Test) -> None:
+    """Quotes in JAVA_TOOL_OPTIONS, a file of options, and a JAAS file that refers to one of them."""
+    script = r"""
+        printf 'dataDir=/data\nclientPort=2181\n' >/conf/zoo.cfg
+        echo 'Server { M required user_ann="${ann.password}"; };' >'/conf/my jaas.conf'
+        echo '-Dann.password="a b" # hers' >/conf/options
+        export JAVA_TOOL_OPTIONS='"-Dzookeeper.sessionRequireClientSASLAuth=true" -Djava.security.auth.login.config="/conf/my jaas.conf"'
+        JVMFLAGS=@/conf/options exec zkServer.sh start-foreground"""
+    server = test.start(entrypoint=["sh", "-ec", script])
+    server.serves()
+    answers(server, "sh", "-c", "zkCli.sh localhost create /anonymous 2>&1 || true", expected="only clients that have logged in")
+
+
 def a_start_in_the_background_first(test: Test) -> None:
     """As scripts do that put znodes into a new server before it is reached."""
     script = """
@@ -485,6 +498,7 @@ CASES: list[Callable[[Test], None]] = [
     bitnamis_logins,
     bitnamis_certificates,
     a_command_that_writes_its_own_zoo_cfg,
+    options_that_the_jvm_splits,
     a_start_in_the_background_first,
     a_log_on_a_volume_of_its_own,
     a_volume_of_zookeeper,

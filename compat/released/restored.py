@@ -50,7 +50,7 @@ def settings_without_their_files(program: Path, room: Path) -> None:
     room.mkdir(parents=True, exist_ok=True)
     config = room / "zoo.cfg"
     config.write_text(f"dataDir={room}\nsecureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location={room}/absent\n")
-    line = [program, "serve", config, "--print-config"]
+    line = [str(program), "serve", str(config), "--print-config"]
     refused = subprocess.run(line, capture_output=True, text=True, check=False)
     assert refused.returncode == 2 and "--skip-files" in refused.stderr, refused.stderr
     assert subprocess.run([*line, "--skip-files"], capture_output=True, check=False).returncode == 0

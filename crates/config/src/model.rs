@@ -21,6 +21,7 @@ pub use backup::BackupConfig;
 pub use ensemble::EnsembleConfig;
 use ostler_platform::address::ListenAddress;
 use ostler_types::Acl;
+pub use ostler_values::digest::DigestAlgorithm;
 pub use quorum::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
 pub use sasl::{HiddenPassword, SaslConfig};
 pub use tls::ClientTls;
@@ -382,35 +383,6 @@ pub struct PrometheusEndpoint {
     pub process: bool,
 }
 
-/// Hash over `user:password`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DigestAlgorithm {
-    /// ZooKeeper's default.
-    Sha1,
-    /// SHA-224.
-    Sha224,
-    /// SHA-256.
-    Sha256,
-    /// SHA-384.
-    Sha384,
-    /// SHA-512.
-    Sha512,
-    /// SHA-512/224.
-    Sha512_224,
-    /// SHA-512/256.
-    Sha512_256,
-    /// SHA3-224.
-    Sha3_224,
-    /// SHA3-256.
-    Sha3_256,
-    /// SHA3-384.
-    Sha3_384,
-    /// SHA3-512.
-    Sha3_512,
-    /// MD5.
-    Md5,
-}
-
 /// `user:base64` of the super user. Kept out of `Debug` output, because the hash allows offline password guessing.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SuperDigest(String);
@@ -457,48 +429,6 @@ impl SessionTimeouts {
     /// Returns the timeout granted to a client that requests `requested_ms`.
     pub fn negotiate(self, requested_ms: i32) -> u32 {
         u32::try_from(requested_ms).unwrap_or(0).clamp(self.min_ms, self.max_ms)
-    }
-}
-
-impl DigestAlgorithm {
-    /// All supported algorithms.
-    pub const ALL: [DigestAlgorithm; 12] = [
-        DigestAlgorithm::Sha1,
-        DigestAlgorithm::Sha224,
-        DigestAlgorithm::Sha256,
-        DigestAlgorithm::Sha384,
-        DigestAlgorithm::Sha512,
-        DigestAlgorithm::Sha512_224,
-        DigestAlgorithm::Sha512_256,
-        DigestAlgorithm::Sha3_224,
-        DigestAlgorithm::Sha3_256,
-        DigestAlgorithm::Sha3_384,
-        DigestAlgorithm::Sha3_512,
-        DigestAlgorithm::Md5,
-    ];
-
-    /// Returns the Java name, as used in `digestAlg`.
-    pub fn name(self) -> &'static str {
-        match self {
-            DigestAlgorithm::Sha1 => "SHA1",
-            DigestAlgorithm::Sha224 => "SHA-224",
-            DigestAlgorithm::Sha256 => "SHA-256",
-            DigestAlgorithm::Sha384 => "SHA-384",
-            DigestAlgorithm::Sha512 => "SHA-512",
-            DigestAlgorithm::Sha512_224 => "SHA-512/224",
-            DigestAlgorithm::Sha512_256 => "SHA-512/256",
-            DigestAlgorithm::Sha3_224 => "SHA3-224",
-            DigestAlgorithm::Sha3_256 => "SHA3-256",
-            DigestAlgorithm::Sha3_384 => "SHA3-384",
-            DigestAlgorithm::Sha3_512 => "SHA3-512",
-            DigestAlgorithm::Md5 => "MD5",
-        }
-    }
-
-    pub(crate) fn from_name(name: &str) -> Option<DigestAlgorithm> {
-        let plain = |name: &str| name.replace('-', "").to_ascii_uppercase();
-        let name = if name.eq_ignore_ascii_case("SHA") { "SHA1" } else { name };
-        Self::ALL.into_iter().find(|algorithm| plain(algorithm.name()) == plain(name))
     }
 }
 

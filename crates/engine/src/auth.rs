@@ -10,39 +10,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use ostler_sasl::{Credential, Mechanism};
 use ostler_tree::acl::AclList;
 use ostler_types::{AuthId, Perms, java};
+pub use ostler_values::digest::DigestAlgorithm;
 
 pub use self::failed_resumes::FailedResumes;
 pub(crate) use self::failed_resumes::Resume;
-
-/// The hash of the `digest` scheme (`zookeeper.DigestAuthenticationProvider.digestAlg`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DigestAlgorithm {
-    /// ZooKeeper's default.
-    #[default]
-    Sha1,
-    /// SHA-224.
-    Sha224,
-    /// SHA-256.
-    Sha256,
-    /// SHA-384.
-    Sha384,
-    /// SHA-512.
-    Sha512,
-    /// SHA-512/224.
-    Sha512_224,
-    /// SHA-512/256.
-    Sha512_256,
-    /// SHA3-224.
-    Sha3_224,
-    /// SHA3-256.
-    Sha3_256,
-    /// SHA3-384.
-    Sha3_384,
-    /// SHA3-512.
-    Sha3_512,
-    /// MD5.
-    Md5,
-}
 
 /// Authentication settings. Does not implement `Debug`, because the super user's hash must not be printed.
 #[derive(Clone)]

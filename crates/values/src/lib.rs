@@ -5,6 +5,7 @@
 
 pub mod boolean;
 pub mod common_mistakes;
+pub mod digest;
 pub mod duration;
 pub mod file;
 pub mod jvm_flags;

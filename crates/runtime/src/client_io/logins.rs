@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use ostler_config::{JAAS_FILE, JvmFlags, SaslConfig, ServerConfig, SuperDigest};
-use ostler_engine::{AuthSettings, DigestAlgorithm, FrontendId, LoginStep, SaslSettings};
+use ostler_engine::{AuthSettings, FrontendId, LoginStep, SaslSettings};
 use ostler_sasl::jaas::{self, JaasError, JaasFile};
 use ostler_sasl::{Mechanism, SectionError, ServerSettings};
 use parking_lot::Mutex;
@@ -60,20 +60,7 @@ pub fn auth_settings(config: &ServerConfig, sasl: Option<SaslSettings>) -> AuthS
     };
     AuthSettings {
         digest_enabled: true,
-        digest_algorithm: match digest.algorithm {
-            ostler_config::DigestAlgorithm::Sha1 => DigestAlgorithm::Sha1,
-            ostler_config::DigestAlgorithm::Sha224 => DigestAlgorithm::Sha224,
-            ostler_config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
-            ostler_config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
-            ostler_config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
-            ostler_config::DigestAlgorithm::Sha512_224 => DigestAlgorithm::Sha512_224,
-            ostler_config::DigestAlgorithm::Sha512_256 => DigestAlgorithm::Sha512_256,
-            ostler_config::DigestAlgorithm::Sha3_224 => DigestAlgorithm::Sha3_224,
-            ostler_config::DigestAlgorithm::Sha3_256 => DigestAlgorithm::Sha3_256,
-            ostler_config::DigestAlgorithm::Sha3_384 => DigestAlgorithm::Sha3_384,
-            ostler_config::DigestAlgorithm::Sha3_512 => DigestAlgorithm::Sha3_512,
-            ostler_config::DigestAlgorithm::Md5 => DigestAlgorithm::Md5,
-        },
+        digest_algorithm: digest.algorithm,
         super_digests: digest.super_digest.as_ref().map(SuperDigest::all).unwrap_or_default(),
         ..common
     }

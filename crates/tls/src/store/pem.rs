@@ -7,6 +7,8 @@ use rustls::pki_types::{
 use super::{Contents, pkcs12, unknown_format};
 use crate::error::Problem;
 
+const BEGIN: &str = "-----BEGIN ";
+
 pub(crate) const HAS_LIST: &str = "its revocation list is not used; name the file in the setting crlFile too";
 
 /// Returns the sections of a file. Like Java, ignores empty lines. The library's errors are not passed on, because they quote the file.
@@ -20,13 +22,20 @@ pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
     }
     let is_header = |line: &str| line.contains(':') && !line.contains("-----");
     let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty() && !is_header(line));
-    pem::parse_many(Vec::from_iter(lines).join("\n")).map_err(|error| {
-        let cause = match error {
-            pem::PemError::InvalidData(_) => "the text between a BEGIN and an END line is not Base64",
-            _ => "a BEGIN line has no matching END line",
-        };
-        Problem::Damaged(format!("{cause}; copy the file again"))
-    })
+    // The library misses a BEGIN line after one more dash, and stops without an error at a damaged one.
+    let text = Vec::from_iter(lines).join("\n").replace(BEGIN, &format!("\n{BEGIN}"));
+    let complete = text.split(BEGIN).skip(1).filter_map(after_end).count();
+    let cause = match pem::parse_many(text) {
+        Ok(sections) if sections.len() == complete => return Ok(sections),
+        Err(pem::PemError::InvalidData(_)) => "the text between a BEGIN and an END line is not Base64",
+        _ => "a BEGIN line has no matching END line",
+    };
+    Err(Problem::Damaged(format!("{cause}; copy the file again")))
+}
+
+/// Returns the text after the END line of a section.
+fn after_end(section: &str) -> Option<&str> {
+    Some(section.split_once("-----END ")?.1.split_once("-----")?.1)
 }
 
 /// Data that [`sections`] ignores, with its line.
@@ -44,7 +53,6 @@ pub(crate) enum Skipped {
 
 /// Returns the damage between and after the sections. Text there is a comment.
 pub(crate) fn skipped(bytes: &[u8]) -> Vec<Skipped> {
-    const BEGIN: &str = "-----BEGIN ";
     let is_base64 = |word: &str| {
         word.len() >= 60
             && word.contains(char::is_lowercase)
@@ -65,17 +73,16 @@ pub(crate) fn skipped(bytes: &[u8]) -> Vec<Skipped> {
         }
         line += outside.matches('\n').count();
         let Some(section) = parts.next() else { break };
-        outside = match section.split_once("-----END ").and_then(|(_, end)| end.split_once("-----")) {
-            Some((_, rest)) => rest,
-            None => {
-                found.push(Skipped::Truncated(line));
-                ""
-            }
-        };
+        outside = after_end(section).unwrap_or_else(|| {
+            found.push(Skipped::Truncated(line));
+            ""
+        });
         line += section[..section.len() - outside.len()].matches('\n').count();
     }
     let last = outside.rsplit('\n').next().unwrap_or_default();
-    found.extend((!last.is_empty() && BEGIN.starts_with(last)).then_some(Skipped::Truncated(line)));
+    if !last.is_empty() && BEGIN.starts_with(last) || last.ends_with(BEGIN.trim_end()) {
+        found.push(Skipped::Truncated(line));
+    }
     found
 }
 

@@ -123,7 +123,9 @@ fn a_file_that_would_apply_in_part_is_refused_with_the_position() {
     for (file, expected) in [
         ([&first, &second[..200]].concat(), &*next_line),
         ([&first, &second[..3]].concat(), &next_line),
+        ([&first[..], b"-", &second[..10]].concat(), &next_line),
         ([&first[..], &der("v2")].concat(), &next_line),
+        ([&first, &second[..14], &second[40..]].concat(), "no matching END line"),
         ([der("rsa-none"), second.clone()].concat(), "list 1 is followed by other data"),
         ([&first, text("v2").replace("X509 CRL", "PKCS7").as_bytes()].concat(), "section 2 is neither"),
         (forged, "has an invalid signature"),
@@ -138,7 +140,8 @@ fn a_file_that_would_apply_in_part_is_refused_with_the_position() {
 fn rewritten(random: &mut fastrand::Rng, names: &[&str]) -> (Vec<u8>, bool) {
     let mut parts = Vec::from_iter(names.iter().map(|name| text(name)));
     random.shuffle(&mut parts);
-    let separator = ["", "\n", "# a comment -----\n", "issuer=O = Example, CN = Root\n"][random.usize(..4)];
+    let separator =
+        ["", "\n", "-", "# a comment -----\n", "issuer=O = Example, CN = Root\n"][random.usize(..5)];
     let whole = match (parts.join(separator), random.u8(..6)) {
         (text, 0) => text.replace('\n', "\r\n"),
         (text, 1) => format!("\u{feff}{}", text.trim_end()),

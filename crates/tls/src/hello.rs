@@ -33,6 +33,8 @@ impl ClientHello {
         let schemes = hello.signature_schemes().iter().map(|&it| u16::from(it));
         let groups = hello.named_groups().into_iter().flatten().map(|&it| u16::from(it));
         suites.chain(schemes).chain(groups).for_each(|code| code.hash(&mut hasher));
+        // rustls does not show the protocols. They change the length, unless padding hides that, and then also the cipher suites.
+        bytes.len().hash(&mut hasher);
         Some(hasher.finish())
     }
 

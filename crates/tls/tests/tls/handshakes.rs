@@ -222,3 +222,22 @@ fn other_clients_need_no_second_round_trip() {
         handshake(&server.server().unwrap().config, &Arc::new(client), "zk1.example.com").unwrap();
     assert_eq!(connected.server.handshake_kind(), Some(HandshakeKind::Full));
 }
+
+#[test]
+fn a_recorded_hello_is_answered_as_its_sender_would_be() {
+    let made = TestAuthority::new();
+    let stores = |settings: &TlsSettings| ostler_tls::Stores::read(settings, true).unwrap();
+    let kinds = [&[][..], &["TLSv1.2"], &["TLSv1.3"]]
+        .map(|names| Vec::from_iter(names.iter().map(ToString::to_string)));
+    for protocols in &kinds {
+        let server = TlsSettings { protocols: protocols.clone(), ..made.server() };
+        let loaded = stores(&server);
+        for protocols in &kinds {
+            let client = TlsSettings { protocols: protocols.clone(), ..made.client() };
+            assert_eq!(
+                loaded.answers(stores(&client).hello()),
+                connect(&server, &client, "zk1.example.com").is_ok()
+            );
+        }
+    }
+}

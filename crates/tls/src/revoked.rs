@@ -21,7 +21,7 @@ use crate::error::{Problem, TlsError};
 use crate::store::read_file;
 
 /// The lists of a file, matched with the authorities of a trust store.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Revoked {
     /// Each with the authority whose key has signed it, if that is known.
     lists: Vec<(List, Option<Signer>)>,
@@ -35,10 +35,13 @@ pub(crate) struct Revoked {
 
 impl Revoked {
     pub(crate) fn read(
-        path: &Path,
+        path: Option<&Path>,
         trusted: &[&CertificateDer<'_>],
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<Self, TlsError> {
+        let Some(path) = path else {
+            return Ok(Self::new(Lists::default(), trusted, algorithms).expect("only a list is refused"));
+        };
         let lists = Lists::parse(&read_file(path)?);
         lists.and_then(|lists| Self::new(lists, trusted, algorithms)).map_err(|problem| problem.at(path))
     }

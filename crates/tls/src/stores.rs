@@ -87,9 +87,7 @@ fn load_trust(
     provider: &CryptoProvider,
 ) -> Result<Arc<Trust>, TlsError> {
     let algorithms = provider.signature_verification_algorithms;
-    let revoked = |signers: &[&CertificateDer<'_>]| {
-        lists.map_or_else(|| Ok(Revoked::default()), |file| Revoked::read(file, signers, &algorithms))
-    };
+    let revoked = |signers: &[&CertificateDer<'_>]| Revoked::read(lists, signers, &algorithms);
     Trust::new(trusted, revoked, algorithms).map(Arc::new)
 }
 

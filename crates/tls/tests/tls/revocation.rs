@@ -103,6 +103,17 @@ fn the_loss_of_a_list_is_noticed() {
 }
 
 #[test]
+fn the_loss_of_the_setting_is_noticed_while_the_file_exists() {
+    let dir = TestAuthority::new();
+    let old = load(&dir, text("root").as_bytes(), text("v2").as_bytes()).unwrap();
+    let settings = TlsSettings { trust_store: Some(store("lists/root.pem")), ..TlsSettings::default() };
+    let new = Stores::read(&settings, true).unwrap();
+    assert_eq!(new.missing_revocations(&old).map(|it| it.1), Some(true));
+    std::fs::remove_file(dir.write("lists", "").path).unwrap();
+    assert_eq!(new.missing_revocations(&old), None);
+}
+
+#[test]
 fn a_second_key_of_an_authority_may_sign_its_lists() {
     let stores = load(&TestAuthority::new(), text("root").as_bytes(), text("delegated").as_bytes()).unwrap();
     assert_eq!(

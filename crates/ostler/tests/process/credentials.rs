@@ -78,7 +78,7 @@ fn a_password_is_rotated_and_its_user_removed() {
     assert_eq!(accepted(), [true, true]);
     assert!(!ensemble.word(1, "srvr").contains("hunter2"));
     users(r#"user_ann="""#);
-    ensemble.wait_for_report(1, "a restart would change its users", true);
+    ensemble.wait_for_report(1, "has an empty password", true);
     ensemble.wait_for_log(1, r#""user_ann" in section "Server" has an empty password"#);
     assert!(!ensemble.word(1, "srvr").contains("user_ann"));
     assert_eq!(accepted(), [true, true]);

@@ -149,7 +149,7 @@ fn a_torn_tail_is_truncated_and_logged() {
 fn contradictions_in_the_configuration_are_usage_errors() {
     for (settings, named) in [
         ("minSessionTimeout=5000\nmaxSessionTimeout=4000", "minSessionTimeout"),
-        ("secureClientPort=2281", "secureClientPort"),
+        ("secureClientPort=2281\nssl.keyStore.location=/keys", "secureClientPort"),
         ("electionAlg=0", "electionAlg"),
         ("tickTime=0", "tickTime"),
         ("clientPort=99999", "clientPort"),

@@ -129,7 +129,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: ostler
-    namespace: default
+    namespace: "default"
 ---
 # Source: ostler/templates/services.yaml
 # For clients: servers that are ready.

@@ -203,6 +203,7 @@ func aclAndAuth(root string) {
 	if !reflect.DeepEqual(acl, zk.DigestACL(zk.PermAll, "pat", "secret")) {
 		fail("acl is %v", acl)
 	}
+	must(other.Sync(root))
 	_, _, err := other.Get(root + "/mine")
 	is(err, zk.ErrNoAuth)
 	_, err = other.Set(root+"/mine", nil, -1)

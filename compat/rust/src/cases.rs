@@ -197,8 +197,9 @@ async fn acl_and_auth(root: String) -> Outcome {
     let (acls, stat) = owner.get_acl(&path).await.or_fail("acl")?;
     same("acls", (acls.len(), acls[0].scheme(), acls[0].permission()), (1, "digest", Permission::ALL))?;
     same("aversion", stat.aversion, 0)?;
-    fails("get", other.get_data(&path).await, Error::NoAuth)?;
+    // The write first: before it, a read on another server may not find the znode yet.
     fails("set", other.set_data(&path, b"", None).await, Error::NoAuth)?;
+    fails("get", other.get_data(&path).await, Error::NoAuth)?;
     fails("exists", other.check_stat(&path).await, Error::NoAuth)?;
     fails("children", other.get_children(&path).await, Error::NoAuth)?;
     fails("acl", other.get_acl(&path).await, Error::NoAuth)?;

@@ -54,10 +54,13 @@ impl Lists {
         for (number, section) in (1..).zip(pem::sections(bytes)?) {
             match section.tag() {
                 "X509 CRL" => file.lists.push(List::parse(section.contents(), file.lists.len() + 1)?),
-                "CERTIFICATE" if certificate::parse(&section.contents().into()).is_ok() => {
+                "CERTIFICATE" | "X509 CERTIFICATE"
+                    if certificate::parse(&section.contents().into()).is_ok() =>
+                {
                     file.certificates.push(section.into_contents().into());
                 }
-                key if key.ends_with("PRIVATE KEY") => {}
+                "TRUSTED CERTIFICATE" => {}
+                tag if tag.ends_with(" KEY") || tag.ends_with(" PARAMETERS") => {}
                 _ => {
                     return Err(Problem::Damaged(format!(
                         "section {number} is neither a revocation list nor a certificate; remove it, or convert it with `openssl crl`"

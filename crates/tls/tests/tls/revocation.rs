@@ -114,6 +114,15 @@ fn the_loss_of_the_setting_is_noticed_while_the_file_exists() {
 }
 
 #[test]
+fn sections_that_cannot_revoke_are_accepted_beside_a_list() {
+    for tag in ["X509 CERTIFICATE", "TRUSTED CERTIFICATE", "EC PARAMETERS", "PUBLIC KEY"] {
+        let file = text("root").replace("CERTIFICATE", tag) + &text("v2");
+        let stores = load(&TestAuthority::new(), text("root").as_bytes(), file.as_bytes()).unwrap();
+        assert!(is_revoked(&stores, "root-2"), "{tag}");
+    }
+}
+
+#[test]
 fn a_second_key_of_an_authority_may_sign_its_lists() {
     let stores = load(&TestAuthority::new(), text("root").as_bytes(), text("delegated").as_bytes()).unwrap();
     assert_eq!(

@@ -202,6 +202,28 @@ fn a_restart_that_would_lock_clients_out_or_readmit_one_is_refused() {
 }
 
 #[test]
+fn a_restart_that_would_open_https_or_a_first_login_too_widely_is_refused() {
+    let (dir, mut ensemble) = (tempfile::tempdir().unwrap(), Ensemble::new(3));
+    let at = dir.path().join("tls").display().to_string();
+    succeeded(run(&["tls", "create", "zk1", "--client", "bob", "--dir", &at]));
+    succeeded(run(&["tls", "revoke", "bob", "--dir", &at]));
+    let https = format!(
+        "{HTTP}\nadmin.forceHttps=true\nadmin.needClientAuth=true\n\
+         ssl.quorum.keyStore.location={at}/servers/zk1/keys.pem\n\
+         ssl.quorum.trustStore.location={at}/servers/zk1/trust.pem\n"
+    );
+    let revoking = format!("{https}ostler.ssl.quorum.crlFile={at}/revoked.pem\n");
+    ensemble.form_with(&[1, 2, 3], |id| if id == 1 { revoking.clone() } else { String::new() });
+    assert_eq!(check(&ensemble.address(1).to_string(), &["--wait", "60"]).0, 0);
+    ensemble.configure(1, &MEMBERS, &https);
+    assert_refused(&ensemble, 1, "it would accept revoked certificates");
+
+    fs::write(format!("{at}/jaas"), r#"Server { M required user_ann=""; };"#).unwrap();
+    ensemble.configure(1, &MEMBERS, &format!("{revoking}ostler.jaasFile={at}/jaas"));
+    assert_refused(&ensemble, 1, "has an empty password");
+}
+
+#[test]
 fn quorum_sasl_is_turned_off_by_rolling_restarts() {
     let mut ensemble = Ensemble::new(3);
     let jaas = ensemble.auth_file().with_file_name("jaas.conf");

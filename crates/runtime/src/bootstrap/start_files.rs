@@ -17,6 +17,8 @@ use crate::client_io::logins;
 pub struct StartFiles {
     pub clients: Option<Arc<KeySet>>,
     pub servers: Option<Arc<KeySet>>,
+    /// [`load`](Self::load) leaves it empty, because a start goes on without it.
+    pub https: Option<Arc<KeySet>>,
     pub secrets: Vec<Secret>,
     pub optional_secrets: Vec<Secret>,
     /// `None` also if Kerberos needs another environment.
@@ -56,6 +58,7 @@ impl StartFiles {
         let mut files = StartFiles {
             clients: read(Audience::Clients, config.tls.as_ref().map(|tls| &tls.settings))?,
             servers: None,
+            https: None,
             secrets: Vec::new(),
             optional_secrets: Vec::new(),
             logins,
@@ -68,13 +71,16 @@ impl StartFiles {
         Ok(Some(files))
     }
 
-    /// Returns the reason why the server would start without its HTTPS.
-    pub fn https_failure(config: &ServerConfig) -> Option<String> {
+    /// Returns the stores for HTTPS, or the reason why the server would start without it.
+    pub fn https(config: &ServerConfig) -> Option<Result<Arc<KeySet>, String>> {
         let settings = &config.admin.as_ref()?.tls.as_ref()?.settings;
         if settings.files().iter().any(|path| is_pipe(path)) {
             return None;
         }
-        KeySet::read(Audience::Https, settings).err().map(|error| format!("HTTPS would be disabled: {error}"))
+        Some(
+            KeySet::read(Audience::Https, settings)
+                .map_err(|error| format!("HTTPS would be disabled: {error}")),
+        )
     }
 
     /// Like [`load`](Self::load), for `--print-config`. Returns a warning if a file is not checked, or does not prevent the start.
@@ -108,7 +114,7 @@ impl StartFiles {
                     sasl.jaas_file.display()
                 )
             })
-            .or_else(|| StartFiles::https_failure(&config))
+            .or_else(|| StartFiles::https(&config)?.err())
             .or_else(doubt))
     }
 }

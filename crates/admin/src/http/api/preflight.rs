@@ -57,13 +57,13 @@ pub(super) fn answer(context: &Context) -> String {
     format!("{}\n", serde_json::json!(check(context, true)))
 }
 
-fn check(context: &Context, probes_links: bool) -> Report {
+fn check(context: &Context, is_requested: bool) -> Report {
     let mut files = context.api.files.lock();
     let files = files.get_or_insert_with(|| Files::new(&context.server.config));
     files.refresh(context);
     let kept = |what: &str, cause: &str| note(Kind::ReloadFailed, &format!("it keeps its old {what}"), cause);
     let stores = reload_stores(context, files);
-    let (mut notes, round) = next_start(context, files, probes_links);
+    let (mut notes, round) = next_start(context, files, is_requested);
     let report = Report {
         problems: notes.iter().map(Note::to_string).collect(),
         unreachable: round.unreachable.clone(),
@@ -108,17 +108,17 @@ fn reload_stores(context: &Context, files: &Files) -> Vec<String> {
 }
 
 /// Returns the problems of the next start, and the answers of the other members.
-fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note>, Round) {
+fn next_start(context: &Context, files: &Files, is_requested: bool) -> (Vec<Note>, Round) {
     let server = &context.server;
     let prepared = files.start_files().and_then(|loaded| {
         host::check(server, &files.config)?;
         loaded.map(|loaded| Ok((Party::next(&files.config, loaded)?, loaded))).transpose()
     });
-    let Ok(Some((party, loaded @ StartFiles { clients, servers, .. }))) = prepared else {
+    let Ok(Some((party, loaded @ StartFiles { clients, servers, https, .. }))) = prepared else {
         let problem = prepared.err().map(|cause| note(Kind::NextStart, "it could not start again", &cause));
-        return (Vec::from_iter(problem), Round::ask(context, &Party::running(server), probes_links));
+        return (Vec::from_iter(problem), Round::ask(context, &Party::running(server), is_requested));
     };
-    let round = Round::ask(context, &party, probes_links);
+    let round = Round::ask(context, &party, is_requested);
     let compare =
         |audience, next: &Option<Arc<KeySet>>, check: &dyn Fn(&Stores, &Stores) -> Option<String>| {
             check(&next.as_ref()?.stores, &server.metrics.certificates().get(audience)?.current().stores)
@@ -129,6 +129,7 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
     let readmission = || {
         compare(Audience::Clients, clients, &damaged_revocations)
             .or_else(|| compare(Audience::Servers, servers, &damaged_revocations))
+            .or_else(|| compare(Audience::Https, https, &damaged_revocations))
     };
     let problem = |effect, cause: Option<String>| Some(note(Kind::NextStart, effect, &cause?));
     let conflict = round.conflict(|| regression(Audience::Servers, servers));
@@ -138,15 +139,13 @@ fn next_start(context: &Context, files: &Files, probes_links: bool) -> (Vec<Note
     )
     .or_else(|| {
         let cause = regression(Audience::Clients, clients)
-            .or_else(|| clients::lockout(context, &files.config, loaded));
+            .or_else(|| clients::lockout(context, &files.config, loaded, is_requested));
         problem("it might not serve after a restart", cause)
     })
     .or_else(|| problem("it would accept revoked certificates after a restart", readmission()))
     .or_else(|| {
-        let cause = credentials::new_mistake(
-            loaded.logins.as_ref()?,
-            context.authenticator.settings().sasl.as_ref()?,
-        );
+        let cause =
+            credentials::new_mistake(loaded.logins.as_ref()?, context.authenticator.settings().sasl.as_ref());
         problem("a restart would change its users", cause)
     });
     (Vec::from_iter(problem), round)

@@ -14,13 +14,19 @@ use super::agreement::secrets_of;
 use crate::handle::QUERY_TIMEOUT;
 use crate::http::Context;
 
-/// Different first messages and certificates that are tried, each in up to a few milliseconds.
+/// Different first messages and certificates that a periodic check tries, each in up to a few milliseconds.
 const MAX_TRIED: usize = 500;
 /// The text is public, so it has no address.
 const REMEDY: &str = "undo that change, or first change the clients, which `ostler session list` shows";
 
 /// Returns the cause and the remedy if the start with these files would lock out a client.
-pub(super) fn lockout(context: &Context, next: &ServerConfig, files: &StartFiles) -> Option<String> {
+pub(super) fn lockout(
+    context: &Context,
+    next: &ServerConfig,
+    files: &StartFiles,
+    tries_all: bool,
+) -> Option<String> {
+    let limit = if tries_all { usize::MAX } else { MAX_TRIED };
     let keys = context.server.metrics.certificates().get(Audience::Clients);
     let unusable = |set: &Arc<KeySet>| set.stores.refusal_of_all();
     let is_unusable_now = || keys.as_ref().is_some_and(|keys| unusable(&keys.current()).is_some());
@@ -29,12 +35,17 @@ pub(super) fn lockout(context: &Context, next: &ServerConfig, files: &StartFiles
     }
     let tls = [context.server.config.tls.as_ref(), next.tls.as_ref()];
     let in_handshake =
-        || handshake_refusal(keys.as_ref()?, &files.clients.as_ref()?.stores, [tls[0]?, tls[1]?]);
+        || handshake_refusal(keys.as_ref()?, &files.clients.as_ref()?.stores, [tls[0]?, tls[1]?], limit);
     let cause = in_handshake().or_else(|| login_refusal(context, next, files).map(str::to_owned))?;
     Some(format!("a connected client {cause}; {REMEDY}"))
 }
 
-fn handshake_refusal(keys: &Keys, new: &Stores, [old_tls, new_tls]: [&ClientTls; 2]) -> Option<String> {
+fn handshake_refusal(
+    keys: &Keys,
+    new: &Stores,
+    [old_tls, new_tls]: [&ClientTls; 2],
+    limit: usize,
+) -> Option<String> {
     let old = keys.current().stores.clone();
     let adds_name_check =
         new_tls.checks_client_names && !old_tls.checks_client_names && !new_tls.looks_names_up;
@@ -43,11 +54,11 @@ fn handshake_refusal(keys: &Keys, new: &Stores, [old_tls, new_tls]: [&ClientTls;
     {
         return None;
     }
-    if keys.hellos().iter().take(MAX_TRIED).any(|hello| !new.answers(hello) && old.answers(hello)) {
+    if keys.hellos().iter().take(limit).any(|hello| !new.answers(hello) && old.answers(hello)) {
         return Some("would have no protocol, cipher suite and type of key in common with it".to_owned());
     }
     let is_asked = new.settings().client_auth != ClientAuth::None;
-    keys.presented().iter().filter(|_| is_asked).take(MAX_TRIED).find_map(|presented| {
+    keys.presented().iter().filter(|_| is_asked).take(limit).find_map(|presented| {
         let chain = presented.chain();
         let has_other_host = adds_name_check && !is_for_client(&chain[0], presented.peer().ip(), None);
         let refusal = new
@@ -84,7 +95,7 @@ fn login_refusal(context: &Context, next: &ServerConfig, files: &StartFiles) -> 
                 new_ports.admit(old_ports, ids, is_encrypted, is_linearizable)
             })
         });
-        step.recv_timeout(QUERY_TIMEOUT).ok()?
+        step.recv_timeout(QUERY_TIMEOUT).unwrap_or(Some("could not be checked in time"))
     })
 }
 

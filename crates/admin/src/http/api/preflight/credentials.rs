@@ -40,7 +40,7 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
             {
                 Ok(read) if read.mechanism.may_wait() => failures
                     .push((USERS, "the JAAS file now asks for Kerberos; restart the server".to_owned())),
-                Ok(read) => match new_mistake(&read, sasl) {
+                Ok(read) => match new_mistake(&read, Some(sasl)) {
                     Some(cause) => failures.push((USERS, cause)),
                     None => sasl.mechanism = read.mechanism,
                 },
@@ -58,8 +58,12 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
 }
 
 /// Returns the cause and the remedy if the `new` users have a warning that the `old` ones lack. The text is public, so it names no user.
-pub(super) fn new_mistake(new: &SaslSettings, old: &SaslSettings) -> Option<String> {
-    let is_new = new.mechanism.warnings().iter().any(|warning| !old.mechanism.warnings().contains(warning));
+pub(super) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Option<String> {
+    let is_new = new
+        .mechanism
+        .warnings()
+        .iter()
+        .any(|warning| old.is_none_or(|old| !old.mechanism.warnings().contains(warning)));
     is_new.then(|| {
         "a user in the JAAS file has an empty password or two entries; correct the one that the log names"
             .to_owned()

@@ -51,9 +51,9 @@ impl Files {
         paths.extend(https.iter().flat_map(|tls| tls.settings.files()));
         if self.credentials_watch.has_changed(&paths) || has_new_config {
             self.kept_passwords = credentials::reload(context, &self.config);
-            let https_failure = https.and_then(|_| StartFiles::https_failure(&self.config));
-            self.loaded =
-                StartFiles::load(&self.config).and_then(|loaded| https_failure.map_or(Ok(loaded), Err));
+            let https = https.and_then(|_| StartFiles::https(&self.config)).transpose();
+            self.loaded = StartFiles::load(&self.config)
+                .and_then(|loaded| https.map(|https| loaded.map(|loaded| StartFiles { https, ..loaded })));
         }
     }
 

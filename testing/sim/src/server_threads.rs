@@ -741,6 +741,7 @@ impl World {
         } else {
             None
         };
+        self.trace.cover(self.now, [server, frontend, id.0 as usize], &bytes);
         self.observe_output(socket, &bytes, end);
         // The client may have read since the last write, which the server learns only from the next one.
         let was_blocked = std::mem::replace(&mut self.sockets[socket].was_last_write_blocked, is_choked);

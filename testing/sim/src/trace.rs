@@ -63,6 +63,14 @@ impl Trace {
         }
     }
 
+    /// Adds the output of a connection to the hash, without a line. `connection` is the server, the frontend and the id.
+    pub fn cover(&mut self, at: Micros, connection: [usize; 3], bytes: &[u8]) {
+        for number in [at].into_iter().chain(connection.map(|number| number as u64)) {
+            self.hash = hashed(self.hash, &number.to_le_bytes());
+        }
+        self.hash = hashed(self.hash, bytes);
+    }
+
     /// Returns the hash of all events.
     pub fn hash(&self) -> u64 {
         self.hash
@@ -95,5 +103,17 @@ mod tests {
         }
         assert_eq!(hashes.len(), 41);
         assert_ne!(hashed(1, &[0; 8]), hashed(1, &[0; 16]));
+    }
+
+    #[test]
+    fn the_hash_covers_output_with_its_time_and_connection() {
+        let outputs =
+            [(0, [0, 0, 0], b"a"), (1, [0, 0, 0], b"a"), (0, [0, 0, 1], b"a"), (0, [0, 0, 0], b"b")];
+        let hashes = outputs.map(|(at, connection, bytes)| {
+            let mut trace = Trace::new(false, false);
+            trace.cover(at, connection, bytes);
+            trace.hash()
+        });
+        assert_eq!(std::collections::BTreeSet::from(hashes).len(), outputs.len());
     }
 }

@@ -55,7 +55,7 @@ use ostler_watches::{Modes, WatchTable};
 use connection::barriers::Barriers;
 use connection::connections::Connections;
 use connection::heartbeats::Heartbeats;
-use connection::{BufferPool, Connection, Pause, Phase};
+use connection::{BufferPool, Connection, Pause};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use extensions::history_budget::HistoryBudget;
 use extensions::keeper::KeeperSupport;
@@ -63,7 +63,7 @@ use extensions::proxied::Proxies;
 pub use extensions::proxied::{Authenticator, Mac, ProxySupport};
 pub use extensions::records::api::ApiRequest;
 pub use extensions::records::snapshots::{SnapshotName, SnapshotRead};
-use limits::ceiling::Ceiling;
+use limits::ceiling::Ceilings;
 use limits::flow_control::{FlowControl, Ready};
 pub use read::long_reply::{CHILDREN_AT_ONCE, ReadMemory};
 use request::request_queue::RequestQueue;
@@ -232,8 +232,7 @@ pub struct Frontend {
     watched_changes: dispatch::watched_changes::WatchedChanges,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
-    session_ceiling: Ceiling,
-    watch_ceiling: Ceiling,
+    ceilings: Ceilings,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
     /// Connections that an operator wants closed, with the deadlines for their outstanding requests.
@@ -291,8 +290,7 @@ impl Frontend {
             watched_changes: Default::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
-            session_ceiling: Ceiling::default(),
-            watch_ceiling: Ceiling::default(),
+            ceilings: Ceilings::default(),
             effects: Vec::new(),
             notified: Vec::new(),
             disconnects: Vec::new(),
@@ -395,9 +393,9 @@ impl Frontend {
             waiting.extend(self.flow.paused());
             let recorder = &*self.settings.recorder;
             let touches =
-                self.heartbeats.take_report(&mut self.connections, (&waiting, recorder), heard_through, now);
+                self.heartbeats.take_report(&mut self.connections, &waiting, recorder, heard_through, now);
             for id in waiting {
-                self.renew_session(id, now);
+                self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now);
             }
             self.poll_for_pings(now);
             touches
@@ -467,8 +465,8 @@ impl Frontend {
     pub fn output(&mut self, id: ConnId) -> Option<&mut Output> {
         let connection = self.connections.get_mut(id)?;
         connection.report_progress(self.published);
-        let Connection { output, transport, phase, .. } = connection;
-        if let (Some(transport), Phase::Established) = (transport, phase) {
+        let Connection { output, transport, session, .. } = connection;
+        if let Some(transport) = transport.as_mut().filter(|_| session.is_established()) {
             output.translate(transport);
         }
         Some(output)
@@ -534,9 +532,9 @@ impl Frontend {
         let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);
         self.heartbeats.connection_removed(&connection);
-        if connection.has_replicated_session() {
+        if connection.session.is_attached() {
             let silent = now.since(connection.activity.last_heard());
-            let (session, generation) = (connection.session, connection.generation);
+            let (session, generation) = (connection.session.id(), connection.session.generation());
             connection.record_refused(&self.settings.recorder);
             self.settings.recorder.disconnected(session, generation, end, silent, now);
         }
@@ -547,7 +545,7 @@ impl Frontend {
         self.resume_if_ready(now);
         Some(ClosedConnection {
             peer: connection.peer,
-            session: (connection.session != SessionId::NONE).then_some(connection.session),
+            session: (connection.session.id() != SessionId::NONE).then_some(connection.session.id()),
             end,
             silent_ms: now.since(connection.activity.last_heard()),
             oversized: connection.oversized,
@@ -604,7 +602,7 @@ impl Frontend {
 
     /// Returns the session of a connection, or `None` if there is no such connection.
     pub fn session_of(&self, id: ConnId) -> Option<SessionId> {
-        Some(self.connections.get(id)?.session)
+        Some(self.connections.get(id)?.session.id())
     }
 
     /// Returns the pending changes for which this frontend has not been woken.
@@ -618,7 +616,7 @@ impl Frontend {
         self.watches
             .watches()
             .filter_map(|(id, path, modes)| {
-                Some(WatchInfo { path, session: self.connections.get(id)?.session, modes })
+                Some(WatchInfo { path, session: self.connections.get(id)?.session.id(), modes })
             })
             .collect()
     }
@@ -627,7 +625,7 @@ impl Frontend {
     pub fn watchers_of(&self, path: &str) -> Vec<WatchInfo> {
         let watchers = self.watches.watchers_of(path).into_iter();
         let facts = |(id, path, modes): (ConnId, &str, Modes)| {
-            let session = self.connections.get(id)?.session;
+            let session = self.connections.get(id)?.session.id();
             Some(WatchInfo { path: path.to_owned(), session, modes })
         };
         watchers.filter_map(facts).collect()
@@ -689,9 +687,9 @@ impl Frontend {
             return;
         }
         // The caller may hold the lock already, and must not wait for it otherwise.
-        if let Some(state) = self.state.try_read_recursive().filter(|_| connection.has_replicated_session()) {
+        if let Some(state) = self.state.try_read_recursive().filter(|_| connection.session.is_attached()) {
             let absent = self.watches.estimate(id, |path| state.lookup(path).is_none());
-            self.settings.recorder.watching(connection.session, paths, absent);
+            self.settings.recorder.watching(connection.session.id(), paths, absent);
             connection.activity.has_recorded_watches = paths > 0;
         }
     }

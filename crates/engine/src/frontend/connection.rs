@@ -7,15 +7,15 @@ pub(super) mod barriers;
 pub(super) mod connections;
 pub(super) mod heartbeats;
 mod output;
+pub(super) mod session_state;
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ostler_fairness::{Holder, Turn};
 use ostler_recorder::Recorder;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, Generation, Sequence, SessionId, WriteId, Xid, Zxid};
+use ostler_types::{AuthId, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::keeper::Transport;
 use ostler_wire::{OpCode, in_doubt};
 
@@ -39,74 +39,11 @@ use crate::codec::command::{EncodedAuth, NumberedWrite};
 use heartbeats::Activity;
 pub(super) use output::BufferPool;
 pub use output::Output;
+use session_state::SessionState;
 
 /// Maximum encoded size of one connection's identities, in bytes: enough for hundreds. ZooKeeper has no limit, but it
 /// does not write identities to its log.
 const MAX_IDENTITY_BYTES: usize = 16 << 10;
-
-/// The phase of a connection.
-///
-/// ```text
-/// Fresh --ConnectRequest--> Connecting --session ready--> Established
-/// |                          ^
-/// |--of a session not known--' Checking
-/// '--four-letter word--> Text
-/// ```
-///
-/// A connection can close in any phase. That is recorded separately in `Connection::end`, because output may still be
-/// unsent.
-#[derive(Debug)]
-pub(super) enum Phase {
-    /// No complete frame has arrived yet.
-    Fresh,
-    /// The client requests a session that is unknown here. The request is validated after a barrier.
-    Checking(Box<Checking>),
-    /// The command that creates or attaches the session is being replicated.
-    Connecting(Box<Connecting>),
-    /// A four-letter word is being answered.
-    Text,
-    /// Requests are served.
-    Established,
-}
-
-impl Phase {
-    pub(super) fn is_sessionless(&self) -> bool {
-        matches!(self, Phase::Fresh)
-    }
-}
-
-/// A ConnectRequest for a session that this server has not seen yet.
-#[derive(Debug)]
-pub(super) struct Checking {
-    pub(super) session: SessionId,
-    pub(super) timeout_ms: u32,
-    pub(super) connecting: Connecting,
-}
-
-/// A ConnectRequest that awaits its response.
-pub(super) struct Connecting {
-    /// Time at which the ConnectRequest was read. Latency is measured from here.
-    pub(super) received: MonoTime,
-    /// The secret of the new session, or the secret that a reconnecting client presented.
-    pub(super) secret: [u8; 16],
-    /// The new secret that is offered to a reconnecting client.
-    pub(super) offered: Option<[u8; 16]>,
-    /// The negotiated session timeout.
-    pub(super) timeout_ms: u32,
-    /// The session timeout in the request.
-    pub(super) requested_ms: u32,
-    pub(super) last_zxid_seen: Zxid,
-    /// Whether the request includes the read-only flag. If so, the response includes it too.
-    pub(super) has_read_only: bool,
-    pub(super) attach: bool,
-}
-
-impl fmt::Debug for Connecting {
-    /// Omits the secrets.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connecting").field("attach", &self.attach).finish_non_exhaustive()
-    }
-}
 
 /// The reason why a connection is not being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,14 +72,10 @@ pub(super) enum Pause {
 pub(super) struct Connection {
     pub(super) token: ConnToken,
     pub(super) peer: SocketAddr,
-    pub(super) phase: Phase,
-    pub(super) session: SessionId,
-    pub(super) generation: Generation,
+    pub(super) session: SessionState,
     pub(super) is_ostler_client: bool,
-    pub(super) sequence: Sequence,
-    pub(super) timeout_ms: u32,
     pub(super) auth: Arc<[AuthId]>,
-    pub(super) encoded_auth: EncodedAuth,
+    encoded_auth: EncodedAuth,
     pub(super) login: Login,
     pub(super) flow: ConnectionFlow,
     pub(super) holder: Holder,
@@ -164,9 +97,6 @@ pub(super) struct Connection {
     /// Set if the connection gets progress notices.
     pub(super) resumable: Option<Box<Resumable>>,
     pub(super) proxy: ProxyPeer,
-    /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
-    /// session that only a quorum can keep alive.
-    pub(super) is_read_only: bool,
     pub(super) keeper: KeeperClient,
     /// The wire encoding that the client negotiated in Keeper's handshake, if any.
     pub(super) transport: Option<Box<Transport>>,
@@ -187,12 +117,8 @@ impl Connection {
         Connection {
             token,
             peer,
-            phase: Phase::Fresh,
-            session: SessionId::NONE,
-            generation: Generation(0),
+            session: SessionState::default(),
             is_ostler_client: false,
-            sequence: Sequence(0),
-            timeout_ms: 0,
             encoded_auth: EncodedAuth::new(&auth),
             auth,
             login: Login::NotStarted,
@@ -210,7 +136,6 @@ impl Connection {
             retains_outcomes: false,
             resumable: None,
             proxy: ProxyPeer::default(),
-            is_read_only: false,
             keeper: KeeperClient::default(),
             transport: None,
             decoder: Decoder::default(),
@@ -221,11 +146,6 @@ impl Connection {
             end: None,
             stats: ConnectionStats::new(now),
         }
-    }
-
-    /// Whether the connection has a replicated session.
-    pub(super) fn has_replicated_session(&self) -> bool {
-        self.session != SessionId::NONE && !self.is_read_only
     }
 
     /// A transport encodes the bytes for each connection.
@@ -245,20 +165,19 @@ impl Connection {
 
     /// Whether the session is established and open, and no output is pending.
     fn has_sent_all(&self) -> bool {
-        matches!(self.phase, Phase::Established) && self.end.is_none() && self.output.len() == 0
+        self.session.is_established() && self.end.is_none() && self.output.len() == 0
     }
 
     /// Whether the client has sent [`MAX_PRE_SESSION_BYTES`] or more before its session is established.
     #[inline]
     pub(super) fn is_at_pre_session_limit(&self) -> bool {
-        matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_))
-            && self.decoder.buffer().len() >= MAX_PRE_SESSION_BYTES
+        self.session.is_pending() && self.decoder.buffer().len() >= MAX_PRE_SESSION_BYTES
     }
 
     /// Passes the counts of rejected requests to the flight recorder.
     pub(super) fn record_refused(&self, recorder: &Recorder) {
-        if self.has_replicated_session() && self.oversized.saturating_add(self.throttled) > 0 {
-            recorder.refused(self.session, self.generation, self.oversized, self.throttled);
+        if self.session.is_attached() && self.oversized.saturating_add(self.throttled) > 0 {
+            recorder.refused(self.session.id(), self.session.generation(), self.oversized, self.throttled);
         }
     }
 
@@ -287,15 +206,10 @@ impl Connection {
         self.queue().due_read().filter(|_| self.end.is_none())
     }
 
-    /// The id of the newest write or close.
-    pub(super) fn newest_write(&self) -> WriteId {
-        WriteId { session: self.session, generation: self.generation, sequence: self.sequence }
-    }
-
-    /// Returns the log representation of the newest write.
-    pub(super) fn numbered_write(&self, xid: Xid, op: OpCode) -> NumberedWrite<'_> {
+    /// Returns the log representation of a write.
+    pub(super) fn numbered_write(&self, id: WriteId, xid: Xid, op: OpCode) -> NumberedWrite<'_> {
         NumberedWrite {
-            id: self.newest_write(),
+            id,
             auth: &self.encoded_auth,
             xid: ((self.retains_outcomes || self.is_proxied()) && in_doubt::is_remembered(op)).then_some(xid),
             any_id: false,

@@ -2,6 +2,8 @@
 //!
 //! This folder may use all others, and none imports it. It hands each request to `read` or `write`.
 
+mod connect;
+mod first_frame;
 mod input;
 mod ordering;
 mod publication;

@@ -2,7 +2,7 @@
 
 use ostler_types::time::MonoTime;
 
-use super::{Frontend, Phase};
+use super::Frontend;
 
 impl Frontend {
     /// Returns the named counts of everything held besides open connections with their sessions and watches. The list
@@ -33,8 +33,7 @@ impl Frontend {
             watched_changes,
             commands,
             handshakes,
-            session_ceiling: _,
-            watch_ceiling: _,
+            ceilings: _,
             effects,
             notified,
             disconnects,
@@ -76,10 +75,7 @@ impl Frontend {
             ),
             ("connections with a streamed request", count(|connection| connection.decoder.is_streaming())),
             ("connections with unread requests", count(|connection| !connection.decoder.buffer().is_empty())),
-            (
-                "connections that wait for their session",
-                count(|connection| matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))),
-            ),
+            ("connections that wait for their session", count(|connection| connection.session.is_pending())),
         ];
         (connections.leak_check(now).into_iter())
             .chain(heartbeats.leak_check(connections))

@@ -25,7 +25,8 @@ use ostler_wire::keeper::{Read, ReplyForm};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
 use super::extensions::records::{is_record, is_record_read};
-use super::limits::refusals::{ErrorBody, LIMIT_REACHED};
+use super::limits::ceiling::may_refuse_watches;
+use super::limits::refusals::{ErrorBody, LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::request::request_queue::Wait;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
 use super::stats::incidents::LARGE_REPLY_BYTES;
@@ -80,8 +81,8 @@ impl Frontend {
         // Only the extension of the lease may have admitted the read.
         let may_be_stale = || {
             !lease.holds_for_all(read.received)
-                && !connection.is_read_only
-                && !lease.holds(connection.timeout_ms, read.received)
+                && !connection.session.is_read_only()
+                && !lease.holds(connection.session.timeout_ms(), read.received)
         };
         !lease.is_alone()
             && (read.operation.is(OpCode::Sync) || connection.is_linearizable || may_be_stale())
@@ -222,7 +223,8 @@ impl Frontend {
         let mut result = Ok(());
         match &decoded {
             Request::GetEphemerals { .. } => {
-                let cursor = ReadCursor::new(request, self.connections[id].session, self.settings.limits);
+                let cursor =
+                    ReadCursor::new(request, self.connections[id].session.id(), self.settings.limits);
                 if let Attempt::Long { .. } = self.reply_at_once(cx, request, ReplyForm::Single, None, cursor)
                 {
                     return Err(Stop::LongReply(Box::new(Outline::new(request.operation, &self.settings))));
@@ -359,7 +361,9 @@ impl Frontend {
         // Clients restore their watches in batches, and a later batch may be rejected. If this reply had a zxid, the
         // retry would claim a state that the client has not seen for those watches, and their events would be lost.
         let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
-        if is_batch && (self.may_refuse_watches() || self.connections[id].is_replaying()) {
+        if is_batch
+            && (may_refuse_watches(&self.watches, &self.settings) || self.connections[id].is_replaying())
+        {
             ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
             return Ok(());
         }
@@ -373,10 +377,20 @@ impl Frontend {
         ReplyWriter::begin(output, cx.xid, cx.view.zxid(), None)
     }
 
+    /// Refuses a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other requests
+    /// without memory close the connection in [`watch`](Self::watch).
+    fn check_watch(&mut self, cx: &RequestContext<'_>, path: &str) -> Result<(), Stop> {
+        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
+            return Err(Stop::Refuse(LIMIT_REACHED));
+        }
+        let has_memory = self.ceilings.admits_watch(cx.id, path, &self.watches, &self.settings);
+        if has_memory { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
+    }
+
     /// Sets a watch. If there is no memory for it, closes the connection, so that the client does not wait for an event
     /// that never fires.
     pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes) {
-        if !self.admits_watch(id, path) {
+        if !self.ceilings.admits_watch(id, path, &self.watches, &self.settings) {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);

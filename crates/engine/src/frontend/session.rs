@@ -5,7 +5,7 @@
 pub(super) mod assessment;
 mod credentials;
 mod disconnects;
-mod handshake;
+pub(super) mod handshake;
 pub(super) mod leases;
 pub(super) mod login;
 pub(super) mod read_only;

@@ -284,8 +284,8 @@ impl super::Connection {
         let stats = &self.stats;
         ConnectionInfo {
             peer: self.peer,
-            session: self.session,
-            timeout_ms: self.timeout_ms,
+            session: self.session.id(),
+            timeout_ms: self.session.timeout_ms(),
             outstanding: self.queue().len(),
             received: stats.received,
             sent: stats.sent,
@@ -300,7 +300,7 @@ impl super::Connection {
             answered: stats.answered,
             last_heard: self.activity.last_heard(),
             max_latency_ms: stats.max_latency_ms,
-            reading: self.flow.paused().is_none() && !matches!(self.phase, super::Phase::Text),
+            reading: self.flow.paused().is_none() && !self.session.is_text(),
             writing: self.output.len() > 0,
             is_encrypted: self.is_encrypted,
         }

@@ -9,12 +9,12 @@ mod read_only;
 mod reporting;
 mod writes;
 
-use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings};
+use super::{Admission, CHILDREN_AT_ONCE, Connection, ConnectionEnd, Frontend, FrontendSettings};
 use crate::audit::{Audit, AuditEntry, AuditResult};
 use crate::auth::hash_secret;
 use crate::replica::Handshake;
 use crate::shared::inbox::{Inbox, Publication, Published};
-use crate::{AuthSettings, ConnId, FrontendId, Lease, SharedState};
+use crate::{AuthSettings, ConnId, ConnToken, FrontendId, Lease, SharedState};
 use ostler_tree::{Command, EndCause, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, LogIndex, Sequence, SessionId, Slot, Term, WriteId, Xid, Zxid};
@@ -22,7 +22,7 @@ use ostler_wire::{ConnectRequest, Limits, ReplyHeader, Request, frame};
 use std::sync::Arc;
 
 pub(super) const START: MonoTime = MonoTime(1_000_000);
-const TIMEOUT_MS: u32 = 6_000;
+pub(super) const TIMEOUT_MS: u32 = 6_000;
 /// A third of the timeout.
 const LEASE_MS: Millis = Millis(2_000);
 /// The time after which a connection stops waiting for the renewal of its lease.
@@ -65,8 +65,8 @@ impl Results {
     }
 }
 
-/// Returns a frontend whose server has contact with a quorum at START and has the session S.
-fn frontend() -> (Frontend, Arc<Inbox>) {
+/// Returns a state that has the session S.
+pub(super) fn state() -> State {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
     let (server, boot, secret_hash) = (Slot(3), 1, hash_secret(&[9; 16]));
@@ -75,10 +75,14 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         &Command::CreateSession { server, boot, number: 1, timeout_ms: TIMEOUT_MS, secret_hash },
         None,
     );
-    let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
+    state
+}
+
+/// Returns the settings of a server that has contact with a quorum at START.
+pub(super) fn settings() -> FrontendSettings {
     let lease = Arc::new(Lease::new(Millis(800)));
     lease.renew(START);
-    let settings = FrontendSettings {
+    FrontendSettings {
         server: 3.into(),
         max_frame: 1 << 20,
         limits: Limits { max_field_bytes: 1 << 20 },
@@ -101,9 +105,18 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         ensemble: Arc::default(),
         migration: Arc::default(),
         takes_trace_mask: true,
-    };
+    }
+}
+
+/// Returns a connection that belongs to no frontend.
+pub(super) fn connection() -> Connection {
+    Connection::new(ConnToken { id: ConnId(0), serial: 1 }, "127.0.0.1:1".parse().unwrap(), START)
+}
+
+fn frontend() -> (Frontend, Arc<Inbox>) {
+    let state: SharedState = Arc::new(parking_lot::RwLock::new(state()));
     let inbox = Arc::new(Inbox::default());
-    let frontend = Frontend::new(FrontendId(0), settings, state, inbox.clone(), Arc::default(), START);
+    let frontend = Frontend::new(FrontendId(0), settings(), state, inbox.clone(), Arc::default(), START);
     (frontend, inbox)
 }
 

@@ -8,7 +8,7 @@ mod acl_entries;
 use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, Slot};
+use ostler_types::{ErrorCode, Slot, WriteId};
 use ostler_wire::Request;
 
 use super::Frontend;
@@ -57,17 +57,17 @@ impl Frontend {
         if request.body.len() > self.settings.max_frame / 2 {
             self.note_large_write(id, request, now);
         }
-        let start = self.assign_sequence(id);
+        let (start, write_id) = (self.commands.len(), self.assign_sequence(id));
         match action {
-            None => self.push_write(id, request, &mut write),
-            Some(action) => self.push_records_write(id, request, action),
+            None => self.push_write(id, write_id, request, &mut write),
+            Some(action) => self.push_records_write(id, write_id, request, action),
         }
         // The size of the command in the log: the request's body and the connection's identities.
         let logged = self.commands.len() - start;
         // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded size.
         let held = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
         self.charge_write(id, start, cost, request.received);
-        self.track_write(id, request.released(held));
+        self.flow.push_write(&mut self.connections[id], request.released(held), write_id.sequence);
         Ok(())
     }
 
@@ -150,20 +150,26 @@ impl Frontend {
             || self.settings.admission.deletes_allowed() && only_deletes()
     }
 
-    /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
+    /// Assigns the session's next sequence number to a write.
     #[inline]
-    fn assign_sequence(&mut self, id: ConnId) -> usize {
+    fn assign_sequence(&mut self, id: ConnId) -> WriteId {
         let connection = &mut self.connections[id];
-        connection.sequence = connection.sequence.next();
+        let write = connection.session.next_write();
         if connection.queue().ends_with_read() {
-            self.commands.pin_before.push(connection.newest_write());
+            self.commands.pin_before.push(write);
         }
-        self.commands.len()
+        write
     }
 
-    /// Appends the command for the write with the newest sequence number. It has the client's bytes, unless an ACL is invalid.
+    /// Appends the command for a write. It has the client's bytes, unless an ACL is invalid.
     #[inline]
-    fn push_write(&mut self, id: ConnId, request: &ClientRequest<'_>, write: &mut WriteRequest<'_>) {
+    fn push_write(
+        &mut self,
+        id: ConnId,
+        write_id: WriteId,
+        request: &ClientRequest<'_>,
+        write: &mut WriteRequest<'_>,
+    ) {
         let (connection, op, mut rewritten) =
             (&mut self.connections[id], request.operation.nearest(), Vec::new());
         let is_rewritten = acl_entries::invalidate_acls(write, &self.settings.auth);
@@ -171,8 +177,11 @@ impl Frontend {
             WriteRequest::ZooKeeper(decoded) => {
                 let any_id = names_any_id(decoded) && self.settings.ensemble.is_any_id_known();
                 let introduction = connection.keeper.introduction(decoded);
-                let numbered =
-                    NumberedWrite { any_id, introduction, ..connection.numbered_write(request.xid, op) };
+                let numbered = NumberedWrite {
+                    any_id,
+                    introduction,
+                    ..connection.numbered_write(write_id, request.xid, op)
+                };
                 if is_rewritten {
                     decoded.encode(request.xid, &mut rewritten);
                 }
@@ -185,24 +194,16 @@ impl Frontend {
                 }
                 let body = if is_rewritten { &rewritten[..] } else { &request.body };
                 self.commands.push_keeper_write(
-                    &connection.numbered_write(request.xid, op),
+                    &connection.numbered_write(write_id, request.xid, op),
                     *keeper_op,
                     body,
                 );
             }
             &mut WriteRequest::NullPath(error) => {
-                self.commands.push_command(&Command::Refused { id: connection.newest_write(), error });
+                self.commands.push_command(&Command::Refused { id: write_id, error });
                 self.audit_refused(id, request, error);
             }
         }
-    }
-
-    /// Queues the write with the newest sequence number as in flight.
-    #[inline]
-    fn track_write(&mut self, id: ConnId, request: ClientRequest<'static>) {
-        let connection = &mut self.connections[id];
-        let sequence = connection.sequence;
-        self.flow.push_write(connection, request, sequence);
     }
 
     /// Serves the close of a session that is next in order.
@@ -212,7 +213,7 @@ impl Frontend {
         request: &ClientRequest<'_>,
     ) -> Result<(), Stop> {
         let connection = &self.connections[cx.id];
-        if connection.is_read_only {
+        if connection.session.is_read_only() {
             self.end_read_only(cx);
         } else if connection.queue().has_pipelined() {
             // Replies that wait for the client to read its output would be lost when the connection closes.
@@ -231,24 +232,24 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.assess_xids(id);
-        let start = self.assign_sequence(id);
-        let connection = &self.connections[id];
+        let (start, WriteId { session, generation, sequence }) =
+            (self.commands.len(), self.assign_sequence(id));
         self.commands.push_command(&Command::EndSession {
-            session: connection.session,
-            condition: EndCondition::InSequence(connection.generation, connection.sequence),
+            session,
+            condition: EndCondition::InSequence(generation, sequence),
             cause: EndCause::Closed,
             // The current time on the log's clock.
             last_heard_ms: state.time_ms(),
-            owner: state.session(connection.session).map_or(Slot::NONE, |row| row.server),
+            owner: state.session(session).map_or(Slot::NONE, |row| row.server),
         });
-        let (session, ephemerals) = (connection.session, state.ephemeral_count_of(connection.session));
+        let ephemerals = state.ephemeral_count_of(session);
         if ephemerals > UNCHARGED_EPHEMERALS {
             self.charge_write(id, start, Cost { znodes: ephemerals as u64, ..Cost::default() }, now);
         } else {
             let ticket = SessionWork::Close.ticket(session.0.cast_unsigned(), ephemerals);
             self.commands.tickets.add(start..self.commands.len(), ticket);
         }
-        self.track_write(id, request.released(0));
+        self.flow.push_write(&mut self.connections[id], request.released(0), sequence);
         self.flow.mark_ending(&mut self.connections[id]);
     }
 }

@@ -47,8 +47,8 @@ impl Connections {
     /// Removes a connection, and its session entry unless a newer connection has taken that over.
     pub(in crate::frontend) fn remove(&mut self, id: ConnId) -> Connection {
         let connection = self.table.remove(id.0 as usize);
-        if self.of_session(connection.session) == Some(id) {
-            self.sessions.remove(&connection.session);
+        if self.of_session(connection.session.id()) == Some(id) {
+            self.sessions.remove(&connection.session.id());
         }
         connection
     }
@@ -109,8 +109,8 @@ impl Connections {
 
     /// Routes the replies for a connection's session to that connection.
     pub(in crate::frontend) fn bind_session(&mut self, id: ConnId) {
-        debug_assert!(self[id].has_replicated_session(), "only replicated sessions are bound");
-        self.sessions.insert(self[id].session, id);
+        debug_assert!(self[id].session.is_attached(), "only replicated sessions are bound");
+        self.sessions.insert(self[id].session.id(), id);
     }
 
     /// Stops routing replies for a session. Returns the connection that served it.
@@ -134,7 +134,7 @@ impl Connections {
         now: MonoTime,
     ) -> Option<ConnId> {
         while let Some((_, token)) = self.handshake_deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
-            let Some(connection) = self.by_token_mut(token).filter(|c| c.phase.is_sessionless()) else {
+            let Some(connection) = self.by_token_mut(token).filter(|c| c.session.is_fresh()) else {
                 continue;
             };
             if !connection.proxy.take_status_request() {
@@ -148,7 +148,7 @@ impl Connections {
     /// Asserts the invariants. Takes time linear in the number of sessions.
     pub(in crate::frontend) fn check_invariants(&self) {
         for (&session, &id) in &self.sessions {
-            debug_assert_eq!(self.get(id).map(|connection| connection.session), Some(session));
+            debug_assert_eq!(self.get(id).map(|connection| connection.session.id()), Some(session));
         }
     }
 

@@ -9,9 +9,9 @@ use ostler_wire::xid_report::HIGH_XID;
 
 use super::Connection;
 use super::connections::Connections;
-use crate::ConnId;
-use crate::Finding;
+use super::session_state::Service;
 use crate::stalls::{Stall, StallDetector};
+use crate::{ConnId, Finding, Lease};
 
 /// Interval between two reports.
 pub(in crate::frontend) const REPORT_MS: Millis = Millis(100);
@@ -24,10 +24,7 @@ pub(in crate::frontend) struct Activity {
     last_heard: MonoTime,
     /// The last time at which the session was reported as active because its client waited for this server.
     last_waited: MonoTime,
-    /// The last activity that this server has accepted under its lease. No expiry is decided within a timeout of it.
-    pub(in crate::frontend) renewed: MonoTime,
-    /// The time of the handshake's response.
-    pub(in crate::frontend) attached: MonoTime,
+    attached: MonoTime,
     /// Time of the last heartbeat that was passed to the flight recorder.
     last_recorded: MonoTime,
     /// Set from a heartbeat until the next report.
@@ -59,15 +56,15 @@ impl Connection {
             && let Some(xid) = self.own_xid()
         {
             self.activity.has_high_xid = is_high;
-            recorder.counted_to(self.session, xid, now);
+            recorder.counted_to(self.session.id(), xid, now);
         }
     }
 
     /// Passes the kind of client to the flight recorder if it has changed.
-    pub(in crate::frontend) fn record_client(&mut self, recorder: &Recorder) {
+    fn record_client(&mut self, recorder: &Recorder) {
         let client = self.client_kind();
-        if self.has_replicated_session() && std::mem::replace(&mut self.activity.client, client) != client {
-            recorder.classified(self.session, self.generation, client);
+        if self.session.is_attached() && std::mem::replace(&mut self.activity.client, client) != client {
+            recorder.classified(self.session.id(), self.session.generation(), client);
         }
     }
 }
@@ -77,7 +74,6 @@ impl Activity {
         Activity {
             last_heard: now,
             last_waited: now,
-            renewed: now,
             attached: now,
             last_recorded: now,
             is_unreported: false,
@@ -94,9 +90,9 @@ impl Activity {
         self.last_heard
     }
 
-    #[inline]
-    pub(in crate::frontend) fn renew(&mut self) {
-        self.renewed = self.last_heard.max(self.last_waited);
+    /// Time of the handshake's response.
+    pub(in crate::frontend) fn attached(&self) -> MonoTime {
+        self.attached
     }
 
     /// Restarts the idle time when a read-only session is established.
@@ -181,19 +177,23 @@ impl Heartbeats {
         recorder: &Recorder,
         now: MonoTime,
     ) -> bool {
-        let is_recorded =
-            now.since(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4;
+        let is_recorded = now.since(connection.activity.last_recorded) > connection.session.timeout() / 4;
         if is_recorded {
             // A gap that includes a pause is not the client's: its socket was not read.
             let was_paused = connection.flow.take_was_paused();
             connection.activity.last_recorded = now;
-            if connection.has_replicated_session() {
+            if connection.session.is_attached() {
                 let gap = if was_paused { Millis::ZERO } else { now.since(connection.activity.last_heard) };
-                recorder.heard(connection.session, connection.generation, gap, now);
+                recorder.heard(connection.session.id(), connection.session.generation(), gap, now);
                 if !connection.activity.is_final
                     && std::mem::take(&mut connection.activity.finding) != Finding::None
                 {
-                    recorder.assessed(connection.session, connection.generation, Finding::None, Millis::ZERO);
+                    recorder.assessed(
+                        connection.session.id(),
+                        connection.session.generation(),
+                        Finding::None,
+                        Millis::ZERO,
+                    );
                     if !was_paused {
                         self.record_silence(connection, None, recorder, now);
                     }
@@ -215,17 +215,42 @@ impl Heartbeats {
     ) {
         let (since, timeout) = (
             connection.activity.last_heard.max(connection.activity.last_waited),
-            Millis::from(connection.timeout_ms),
+            connection.session.timeout(),
         );
         let silence = now.since(since).saturating_sub(self.stalls(now).map(|stall| stall.after(since)).sum());
         if closed.is_some() || silence.get() >= near(timeout.get()) {
-            recorder.nearly_expired(connection.session, timeout.saturating_sub(silence), closed, now);
+            recorder.nearly_expired(connection.session.id(), timeout.saturating_sub(silence), closed, now);
         }
+    }
+
+    /// Decides whether requests may be taken from a connection. If so, its session lasts for a timeout from its last activity.
+    #[inline]
+    pub(in crate::frontend) fn renew_session(
+        &self,
+        connection: &mut Connection,
+        lease: &Lease,
+        now: MonoTime,
+    ) -> Service {
+        let active = connection.activity.last_heard.max(connection.activity.last_waited);
+        connection.session.renew(active, lease, self.reported_through(), now)
+    }
+
+    /// The leader dates a session's creation by its own clock, and this server's reports later by the latency of the link. So the first
+    /// silence must start with a report too.
+    pub(in crate::frontend) fn session_attached(
+        &mut self,
+        connection: &mut Connection,
+        recorder: &Recorder,
+        now: MonoTime,
+    ) {
+        connection.activity.attached = now;
+        self.touch(connection, now);
+        connection.record_client(recorder);
     }
 
     /// Puts the connection into the next report.
     #[inline]
-    pub(in crate::frontend) fn touch(&mut self, connection: &mut Connection, now: MonoTime) {
+    fn touch(&mut self, connection: &mut Connection, now: MonoTime) {
         connection.activity.last_heard = now;
         if !connection.activity.is_unreported {
             connection.activity.is_unreported = true;
@@ -235,8 +260,8 @@ impl Heartbeats {
 
     /// Keeps the unreported heartbeat of a removed connection for the next report.
     pub(in crate::frontend) fn connection_removed(&mut self, connection: &Connection) {
-        if connection.activity.is_unreported && connection.has_replicated_session() {
-            self.departed.push((connection.session, connection.activity.last_heard));
+        if connection.activity.is_unreported && connection.session.is_attached() {
+            self.departed.push((connection.session.id(), connection.activity.last_heard));
         }
     }
 
@@ -260,7 +285,8 @@ impl Heartbeats {
     pub(in crate::frontend) fn take_report(
         &mut self,
         connections: &mut Connections,
-        (waiting, recorder): (&[ConnId], &Recorder),
+        waiting: &[ConnId],
+        recorder: &Recorder,
         heard_through: MonoTime,
         now: MonoTime,
     ) -> Vec<(SessionId, MonoTime)> {
@@ -272,8 +298,8 @@ impl Heartbeats {
         for id in std::mem::take(&mut self.active) {
             if let Some(connection) = connections.get_mut(id) {
                 connection.activity.is_unreported = false;
-                if connection.has_replicated_session() {
-                    touches.push((connection.session, connection.activity.last_heard));
+                if connection.session.is_attached() {
+                    touches.push((connection.session.id(), connection.activity.last_heard));
                 }
             }
         }
@@ -281,15 +307,20 @@ impl Heartbeats {
         // stopped reading its output.
         for &id in waiting {
             let connection = &mut connections[id];
-            let timeout = Millis::from(connection.timeout_ms);
+            let timeout = connection.session.timeout();
             let blocked = connection.output.blocked_since().map_or(Millis::ZERO, |since| now.since(since));
-            if connection.has_replicated_session() && blocked < timeout {
-                touches.push((connection.session, heard_through));
+            if connection.session.is_attached() && blocked < timeout {
+                touches.push((connection.session.id(), heard_through));
                 connection.activity.last_waited = heard_through;
                 // Nor must the session be reported as silent.
                 let is_stale = now.since(connection.activity.last_recorded) > timeout / 4;
                 if is_stale && blocked < timeout / 4 && connection.activity.finding == Finding::None {
-                    recorder.heard(connection.session, connection.generation, Millis::ZERO, now);
+                    recorder.heard(
+                        connection.session.id(),
+                        connection.session.generation(),
+                        Millis::ZERO,
+                        now,
+                    );
                 }
             }
         }
@@ -319,7 +350,7 @@ mod tests {
     fn report(heartbeats: &mut Heartbeats) -> u64 {
         let now = heartbeats.next_report();
         assert_eq!(heartbeats.begin_report(now), None);
-        heartbeats.take_report(&mut Connections::default(), (&[], &Recorder::default()), now, now);
+        heartbeats.take_report(&mut Connections::default(), &[], &Recorder::default(), now, now);
         now.get()
     }
 

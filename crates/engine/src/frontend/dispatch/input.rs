@@ -9,7 +9,8 @@ use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 use ostler_wire::first_path;
 
-use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::frontend::connection::session_state::Service;
+use crate::frontend::connection::{ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::LIMIT_REACHED;
 use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
@@ -35,7 +36,8 @@ impl Frontend {
             Head::decode(input.rest(), false).is_some_and(|head| head.operation.kind() == Kind::Write);
         if is_write {
             self.record_heartbeat(id, now);
-            if self.renew_session(id, now) && self.take_frames(id, &mut input, None, now) == Halt::Wait {
+            let service = self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now);
+            if service == Service::Serve && self.take_frames(id, &mut input, None, now) == Halt::Wait {
                 self.keep_input(id, input, now);
                 self.stats.outstanding.set(self.flow.outstanding() as u64);
                 return self.resume_if_ready(now);
@@ -173,16 +175,18 @@ impl Frontend {
         now: MonoTime,
     ) -> Result<usize, Halt> {
         let (connection, locked) = (&self.connections[id], || state.ok_or(Halt::NeedsState));
-        match connection.phase {
-            Phase::Fresh => return self.take_first_frame(id, rest, locked()?, now).ok_or(Halt::Wait),
-            // Requests that follow the ConnectRequest wait for its response.
-            Phase::Connecting(_) | Phase::Checking(_) => return Err(Halt::Wait),
-            // Input that follows a four-letter word is discarded.
-            Phase::Text => return Ok(rest.len()),
-            Phase::Established if connection.decoder.is_streaming() => {
-                return self.take_pieces(id, rest, locked()?, now);
+        match &connection.session {
+            session if session.is_established() => {}
+            session if session.is_fresh() => {
+                return self.take_first_frame(id, rest, locked()?, now).ok_or(Halt::Wait);
             }
-            Phase::Established => {}
+            // Input that follows a four-letter word is discarded.
+            session if session.is_text() => return Ok(rest.len()),
+            // Requests that follow the ConnectRequest wait for its response.
+            _ => return Err(Halt::Wait),
+        }
+        if connection.decoder.is_streaming() {
+            return self.take_pieces(id, rest, locked()?, now);
         }
         let frame = Frame::scan(rest, self.settings.max_frame, connection.keeper.is_recognised());
         if !self.is_authenticated(id) && self.refuse_unauthenticated(id, rest, now) {
@@ -216,7 +220,7 @@ impl Frontend {
         let Some(state) = state else {
             let may_try = request.kind() == Kind::Write
                 && !is_too_large
-                && !connection.is_read_only
+                && !connection.session.is_read_only()
                 && !connection.must_defer(head.operation, Kind::Write)
                 && self.clear_request(id, head.operation, body, None, now) == Clearance::Serve;
             if !may_try || self.submit_write(id, &request, None, now).is_err() {
@@ -314,8 +318,8 @@ impl Frontend {
         let (connection, code) = (&mut self.connections[id], head.operation.code());
         connection.oversized += 1;
         let request = LargePacket::new(code, first_path(code, start), head.frame_len());
-        self.effects.push(Effect::Oversized(connection.peer, connection.session, request.clone()));
-        self.settings.recorder.oversized(connection.session, request, now);
+        self.effects.push(Effect::Oversized(connection.peer, connection.session.id(), request.clone()));
+        self.settings.recorder.oversized(connection.session.id(), request, now);
         connection.record_refused_if_doubled(connection.oversized, &self.settings.recorder);
     }
 

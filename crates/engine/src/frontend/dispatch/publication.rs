@@ -9,12 +9,13 @@ use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 use crate::codec::command::CommandBuffer;
 use crate::codec::reply::{encode_result, to_restore_result};
 use crate::frontend::Frontend;
-use crate::frontend::connection::{ConnectionEnd, Pause, Phase};
+use crate::frontend::connection::{ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::{ErrorBody, ErrorCodes, LIMIT_REACHED};
 use crate::frontend::read::set_watches::CATCH_UP_ZXID;
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::request_queue::{RequestQueue, Wait};
+use crate::frontend::session::handshake;
 use crate::shared::inbox::Published;
 use crate::{ConnId, ConnToken};
 
@@ -56,7 +57,12 @@ impl Frontend {
             Published::BeforeWrite { id, pin } => self.serve_reads_before(id, &pin, state, now),
             Published::Replied { id, verdict } => self.answer_write(id, verdict, state, now),
             Published::SessionReady { connection, session, generation, timeout_ms } => {
-                self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
+                if self.connections.is_open(connection) {
+                    self.session_ready(connection.id, session, generation, zxid, state, now);
+                } else {
+                    // The client has disconnected in the meantime. Its session waits for a reconnect.
+                    self.assess_interrupted(connection, (session, generation), timeout_ms, now);
+                }
             }
             Published::AttachRefused { connection, exists } => self.attach_refused(connection, exists),
             Published::BarrierPassed(ticket) => {
@@ -71,8 +77,8 @@ impl Frontend {
             }
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
-                    let phase = &self.connections[id].phase;
-                    if matches!(phase, Phase::Established | Phase::Checking(_) | Phase::Connecting(_)) {
+                    let session = &self.connections[id].session;
+                    if session.is_established() || session.is_pending() {
                         self.close(id, ConnectionEnd::SnapshotInstalled);
                     }
                 }
@@ -88,7 +94,7 @@ impl Frontend {
             }
             Published::SessionMoved { session, generation } => {
                 if let Some(id) = self.connections.of_session(session)
-                    && self.connections[id].generation < generation
+                    && self.connections[id].session.generation() < generation
                 {
                     self.connections.unbind_session(session);
                     self.close(id, ConnectionEnd::Moved);
@@ -116,13 +122,11 @@ impl Frontend {
             return;
         }
         let connection = &mut self.connections[token.id];
-        match std::mem::replace(&mut connection.phase, Phase::Fresh) {
-            Phase::Checking(checking) => self.validate_reconnect(token.id, *checking, state),
-            phase => {
-                connection.phase = phase;
-                self.wake(token, Wait::Barrier);
-            }
-        }
+        let Some(mut request) = connection.session.pass_barrier() else {
+            return self.wake(token, Wait::Barrier);
+        };
+        let decision = handshake::resume(&mut request, connection, &mut self.settings, state);
+        self.continue_handshake(token.id, request, decision, state);
     }
 
     /// Sends an event to every connection that watches and may read the znode.
@@ -182,7 +186,7 @@ impl Frontend {
     pub(in crate::frontend) fn awaiting_connection(&self, write: WriteId) -> Option<ConnId> {
         let id = self.connections.of_session(write.session)?;
         let connection = &self.connections[id];
-        let is_awaited = connection.generation == write.generation
+        let is_awaited = connection.session.generation() == write.generation
             && connection.end.is_none()
             && connection.queue().oldest_write().is_some_and(|(sequence, _)| sequence == write.sequence);
         is_awaited.then_some(id)
@@ -261,7 +265,7 @@ impl Frontend {
         // A closing connection gets no more events, so it must not see a later state.
         if connection.end.is_none()
             && let Some((sequence, &ClientRequest { xid, received, .. })) = connection.queue().oldest_write()
-            && closed_by == Some(WriteId { sequence, ..connection.newest_write() })
+            && closed_by == Some(WriteId { session, generation: connection.session.generation(), sequence })
         {
             ReplyWriter::begin(connection.output.bytes(), xid, zxid, None);
             self.answered(id, OpCode::CloseSession, xid, zxid, received, now);

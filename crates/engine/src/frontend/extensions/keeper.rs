@@ -15,7 +15,7 @@ use ostler_wire::keeper::{API_VERSION, FEATURE_FLAGS, MAX_REQUEST_SIZE, ReplyFor
 use ostler_wire::{OpCode, Request};
 
 use crate::codec::command::ProgramAnnouncement;
-use crate::frontend::connection::Connecting;
+use crate::frontend::connection::session_state::Connecting;
 use crate::frontend::request::decoder::HEAD_BYTES;
 use crate::frontend::request::operation::Operation;
 use crate::frontend::request::write_request::WriteRequest;
@@ -95,6 +95,6 @@ impl KeeperClient {
     }
 
     pub(in crate::frontend) fn observe_handshake(&mut self, connecting: &Connecting) {
-        self.is_fresh = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
+        self.is_fresh = !connecting.is_resume() && connecting.last_zxid_seen == Zxid::ZERO;
     }
 }

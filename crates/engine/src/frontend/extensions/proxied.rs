@@ -23,7 +23,7 @@ use ostler_wire::proxy::{
 
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
+use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::session::login::Login;
 use crate::peer::BOUND_TICKETS_VERSION;
 
@@ -143,7 +143,7 @@ impl Connection {
     /// Records that frames were added to the output, which a progress notice must follow.
     #[inline]
     pub(in crate::frontend) fn owe_progress(&mut self) {
-        if let (Some(resumable), Phase::Established) = (&mut self.resumable, &self.phase) {
+        if let Some(resumable) = self.resumable.as_mut().filter(|_| self.session.is_established()) {
             resumable.owes_progress = true;
         }
     }
@@ -171,7 +171,7 @@ impl Connection {
     /// Returns the reason for a close by the peer or by a timeout. Neither is a failure if the peer has only polled the status.
     pub(in crate::frontend) fn end_unless_polling(&self, end: ConnectionEnd) -> ConnectionEnd {
         use ConnectionEnd::{NoSession, PeerClosed, SocketError, StatusAnswered};
-        let is_polling = self.proxy.polls_status && self.phase.is_sessionless();
+        let is_polling = self.proxy.polls_status && self.session.is_fresh();
         if is_polling && matches!(end, PeerClosed | SocketError | NoSession) { StatusAnswered } else { end }
     }
 
@@ -200,7 +200,7 @@ impl Connection {
 
     /// Tells a proxy why the connection closes, so that it can decide whether to move the session.
     pub(in crate::frontend) fn report_closing(&mut self, end: ConnectionEnd, published: Zxid) {
-        if !self.is_proxied() || !matches!(self.phase, Phase::Established) {
+        if !self.is_proxied() || !self.session.is_established() {
             return;
         }
         // These never interrupt the events of a transaction or a reply while a notice is owed.
@@ -270,7 +270,7 @@ impl Frontend {
             let welcome = Welcome {
                 ensemble: self.proxies.support.ensemble,
                 server: self.settings.server,
-                generation: connection.generation,
+                generation: connection.session.generation(),
                 max_frame: u32::try_from(self.settings.max_frame).unwrap_or(u32::MAX),
             };
             welcome.append_to(connection.output.bytes(), start);
@@ -347,7 +347,8 @@ impl Frontend {
             return;
         }
         let lifetime = if let Login::InProgress(exchange) = login { exchange.lifetime() } else { None };
-        let grant = self.tickets(*session).map(|tickets| tickets.grant(user, login.credential(), lifetime));
+        let grant =
+            self.tickets(session.id()).map(|tickets| tickets.grant(user, login.credential(), lifetime));
         if let Some(resumable) = &mut self.connections[id].resumable {
             resumable.grant = grant;
             self.send_ticket(id);
@@ -361,13 +362,10 @@ impl Frontend {
 
     /// Returns whether the connection has a ticket.
     fn send_ticket(&mut self, id: ConnId) -> bool {
-        let Connection { session, resumable, phase, .. } = &self.connections[id];
-        let grant = resumable
-            .as_ref()
-            .and_then(|it| it.grant.as_ref())
-            .filter(|_| matches!(phase, Phase::Established));
-        let ticket =
-            grant.and_then(|grant| self.tickets(*session)?.issue(grant, !self.proxies.has_unbound_tickets));
+        let Connection { session, resumable, .. } = &self.connections[id];
+        let grant = resumable.as_ref().and_then(|it| it.grant.as_ref()).filter(|_| session.is_established());
+        let ticket = grant
+            .and_then(|grant| self.tickets(session.id())?.issue(grant, !self.proxies.has_unbound_tickets));
         ticket.inspect(|ticket| self.connections[id].notify_proxy(&Notice::LoggedIn { ticket })).is_some()
     }
 

@@ -7,7 +7,7 @@ pub(in crate::frontend) mod snapshots;
 
 use ostler_recorder::{ChangeQueryError, Part, Recorder, SearchDepth, Viewer, parse_session};
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
-use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid, ZnodePath};
+use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, WriteId, Xid, ZnodePath};
 use ostler_wire::changes::{self, ChangeQuery};
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doubt, proxy, put_back};
@@ -170,7 +170,7 @@ impl RecordsWrite {
             Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
                 Ok(RecordsWrite(Action::Kill(session)))
             }
-            Some(VirtualZnode::Connection(it)) if it.session == connection.session => {
+            Some(VirtualZnode::Connection(it)) if it.session == connection.session.id() => {
                 Err(ErrorCode::BadArguments)
             }
             Some(VirtualZnode::Connection(it))
@@ -389,8 +389,9 @@ impl Frontend {
     /// Writes of older connections cannot be applied any more, because this connection's attach has been applied.
     pub(super) fn reply_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
         let connection = &mut self.connections[id];
-        let row = state.session(connection.session).filter(|_| connection.has_replicated_session());
-        let row = row.filter(|row| row.generation == connection.generation).ok_or(ErrorCode::NoNode)?;
+        let row = state.session(connection.session.id()).filter(|_| connection.session.is_attached());
+        let row =
+            row.filter(|row| row.generation == connection.session.generation()).ok_or(ErrorCode::NoNode)?;
         let record = row.in_doubt.as_deref();
         let writes = record.into_iter().flat_map(|record| record.outcomes()).map(|outcome| WriteEnd {
             xid: proxy::unmarked(outcome.xid),
@@ -411,10 +412,11 @@ impl Frontend {
     pub(in crate::frontend) fn push_records_write(
         &mut self,
         id: ConnId,
+        write_id: WriteId,
         request: &ClientRequest<'_>,
         action: RecordsWrite,
     ) {
-        let write = self.connections[id].numbered_write(request.xid, request.operation.nearest());
+        let write = self.connections[id].numbered_write(write_id, request.xid, request.operation.nearest());
         match action.0 {
             Action::RestoreSubtree => return self.commands.push_restore_subtree(&write, &request.body),
             Action::Disconnect(disconnect) => self.commands.disconnects.push(disconnect),

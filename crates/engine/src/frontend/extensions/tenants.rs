@@ -17,7 +17,8 @@ use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::{Limits, OpCode, first_path};
 
 use crate::ConnId;
-use crate::frontend::connection::{Connecting, Connection};
+use crate::frontend::connection::Connection;
+use crate::frontend::connection::session_state::Connecting;
 use crate::frontend::limits::flow_control::LARGE_REQUEST;
 use crate::frontend::limits::refusals::LIMIT_REACHED;
 use crate::frontend::limits::shares::Clearance;
@@ -184,7 +185,7 @@ impl TenantView {
 
     /// Returns the version that a connection keeps once its session is established.
     pub(in crate::frontend) fn version_at_creation(&self, connecting: &Connecting) -> TenantsVersion {
-        TenantsVersion(if connecting.attach { 0 } else { self.version })
+        TenantsVersion(if connecting.is_resume() { 0 } else { self.version })
     }
 
     /// Returns the first tenant of a request, and whether the session has yet to join any of its tenants.
@@ -276,8 +277,11 @@ impl TenantView {
     ) -> bool {
         let created = connection.tenants_at_creation.0;
         let may_be_member = self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
-        let applicant =
-            Applicant { session: connection.session, timeout: connection.timeout_ms.into(), may_be_member };
+        let applicant = Applicant {
+            session: connection.session.id(),
+            timeout: connection.session.timeout(),
+            may_be_member,
+        };
         let limit = tenant.max_sessions.filter(|_| !is_exempt && !connection.is_super());
         connection
             .tenancy
@@ -372,7 +376,7 @@ impl Frontend {
                 .and_then(|tenancy| tenancy.tenant_of(path, &self.tenants.tenants));
             found.is_some_and(|found| found.name == tenant.name)
         };
-        state.ephemerals_of(connection.session).iter().any(is_inside)
+        state.ephemerals_of(connection.session.id()).iter().any(is_inside)
             && self.tenants.join(connection, tenant, true, &self.settings.ensemble.sharing().meters, now)
     }
 

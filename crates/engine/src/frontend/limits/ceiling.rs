@@ -2,11 +2,10 @@
 
 use ostler_tree::State;
 use ostler_types::WatcherKind;
+use ostler_watches::WatchTable;
 
-use super::refusals::{LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use crate::ConnId;
-use crate::frontend::Frontend;
-use crate::frontend::request::{RequestContext, Stop};
+use crate::frontend::FrontendSettings;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
 const SESSION_BYTES: u64 = 1 << 10;
@@ -20,7 +19,7 @@ const RESTORED_WATCHES: u64 = 64 << 20;
 
 /// Limits one use of memory. The use is unlimited while memory is plentiful, and may grow by a margin once it is not.
 #[derive(Debug, Default)]
-pub(in crate::frontend) struct Ceiling {
+struct Ceiling {
     /// Set while memory is scarce.
     bytes: Option<u64>,
 }
@@ -40,40 +39,40 @@ impl Ceiling {
     }
 }
 
-impl Frontend {
+/// The ceilings of a frontend.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct Ceilings {
+    sessions: Ceiling,
+    watches: Ceiling,
+}
+
+impl Ceilings {
     /// Whether there is memory for another session. Sessions are replicated, so a shortage on any voter counts.
-    pub(in crate::frontend) fn admits_session(&mut self, state: &State) -> bool {
-        let admission = &self.settings.admission;
+    pub(in crate::frontend) fn admits_session(&mut self, settings: &FrontendSettings, state: &State) -> bool {
+        let admission = &settings.admission;
         let headroom = if admission.growth_allowed() { admission.headroom() } else { 0 };
         let used = state.sessions().len() as u64 * SESSION_BYTES;
-        self.session_ceiling.admits(used, SESSION_BYTES, headroom, SESSION_MARGIN)
+        self.sessions.admits(used, SESSION_BYTES, headroom, SESSION_MARGIN)
     }
 
     /// Whether there is memory for this watch.
-    pub(in crate::frontend) fn admits_watch(&mut self, id: ConnId, path: &str) -> bool {
-        let (headroom, margin) = (self.settings.admission.headroom(), self.settings.held_limit as u64);
-        self.watch_ceiling.admits(self.watches.bytes() as u64, path.len() as u64, headroom, margin)
-            || self.watches.paths_of(id) < GUARANTEED_WATCHES.0 && path.len() <= GUARANTEED_WATCHES.1
-            || self.watches.holds(id, path, WatcherKind::Any)
-    }
-
-    /// Whether memory is so scarce that a client's next watches may be rejected.
-    pub(in crate::frontend) fn may_refuse_watches(&self) -> bool {
-        self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
-    }
-
-    /// Refuses a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other requests
-    /// without memory close the connection in [`watch`](Self::watch).
-    pub(in crate::frontend) fn check_watch(
+    pub(in crate::frontend) fn admits_watch(
         &mut self,
-        cx: &RequestContext<'_>,
+        id: ConnId,
         path: &str,
-    ) -> Result<(), Stop> {
-        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
-            return Err(Stop::Refuse(LIMIT_REACHED));
-        }
-        if self.admits_watch(cx.id, path) { Ok(()) } else { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) }
+        watches: &WatchTable,
+        settings: &FrontendSettings,
+    ) -> bool {
+        let (headroom, margin) = (settings.admission.headroom(), settings.held_limit as u64);
+        self.watches.admits(watches.bytes() as u64, path.len() as u64, headroom, margin)
+            || watches.paths_of(id) < GUARANTEED_WATCHES.0 && path.len() <= GUARANTEED_WATCHES.1
+            || watches.holds(id, path, WatcherKind::Any)
     }
+}
+
+/// Whether memory is so scarce that a client's next watches may be rejected.
+pub(in crate::frontend) fn may_refuse_watches(watches: &WatchTable, settings: &FrontendSettings) -> bool {
+    settings.admission.headroom() < watches.bytes() as u64 / 2 + RESTORED_WATCHES
 }
 
 #[cfg(test)]

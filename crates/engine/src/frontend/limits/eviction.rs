@@ -122,7 +122,7 @@ impl Connection {
         // The client is not responsible for a pause.
         let is_read = self.flow.paused().is_none() && self.end.is_none();
         // A trickle would hold its reservation for hours. ZooKeeper expires the session of a request that takes this long.
-        let is_trickling = now.since(self.flow.input_began()) >= Millis::from(self.timeout_ms);
+        let is_trickling = now.since(self.flow.input_began()) >= self.session.timeout();
         let is_silent = now.since(self.flow.last_input_progress()) >= STALL_MS;
         (is_sending && is_read && (is_silent || is_trickling)).then_some(ConnectionEnd::Throttled)
     }

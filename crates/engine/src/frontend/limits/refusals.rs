@@ -253,7 +253,7 @@ impl Frontend {
     }
 
     fn report_delay(&mut self, id: ConnId, tenant: Option<Arc<Tenant>>) {
-        let Connection { peer, session, .. } = self.connections[id];
+        let (peer, session) = (self.connections[id].peer, self.connections[id].session.id());
         self.effects.push(crate::frontend::Effect::Delayed(
             peer,
             session,
@@ -306,7 +306,7 @@ impl Frontend {
     }
 
     fn must_give_up(&self, connection: &Connection, now: MonoTime) -> bool {
-        let timeout = Millis::from(connection.timeout_ms);
+        let timeout = connection.session.timeout();
         // A socket that is not read keeps its session alive, even if the client has died.
         let is_unread =
             connection.flow.paused().is_some() && now.since(connection.activity.last_heard()) > timeout;
@@ -323,7 +323,7 @@ impl Frontend {
     /// Whether a delete has waited behind a refused request for a timeout. It may be the remedy, and after a reconnect it can come first.
     fn has_overdue_delete(&self, connection: &Connection, now: MonoTime) -> bool {
         let is_overdue =
-            |request: &&ClientRequest<'_>| now.since(request.received) >= Millis::from(connection.timeout_ms);
+            |request: &&ClientRequest<'_>| now.since(request.received) >= connection.session.timeout();
         let mut overdue = connection.queue().blocked().take_while(is_overdue);
         matches!(connection.refusals.delay, Delay::Refused { .. })
             && overdue.any(|request| request.only_deletes(self.settings.limits))
@@ -331,7 +331,10 @@ impl Frontend {
 
     /// Closes the connection. If the client has asked to close its session, that is done without a reply.
     fn give_up(&mut self, id: ConnId, now: MonoTime) {
-        if let Some(close) = self.connections[id].deferred_close().map(|close| close.released(0)) {
+        let connection = &self.connections[id];
+        // A read-only session has nothing in the log.
+        let close = connection.deferred_close().filter(|_| connection.session.is_attached());
+        if let Some(close) = close.map(|close| close.released(0)) {
             let state = self.state.clone();
             self.submit_close(id, &close, &state.read(), now);
         }

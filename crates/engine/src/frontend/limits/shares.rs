@@ -228,7 +228,7 @@ impl Frontend {
             load.write_bytes += range.len() as u64;
             load.write_cost += cost;
         });
-        let (stream, class) = (connection.session.0.cast_unsigned(), connection.holder.class());
+        let (stream, class) = (connection.session.id().0.cast_unsigned(), connection.holder.class());
         self.shares.turns.charge(&mut connection.turn, class, 0, now);
         let [cost, event_cost] = [cost, cost::of_events(events)].map(|it| it.try_into().unwrap_or(u32::MAX));
         self.commands.tickets.add(range, Ticket { stream, class, cost, event_cost });
@@ -281,7 +281,7 @@ impl Frontend {
         if let Some(requests) = self.shares.refused.remove(&id) {
             let connection = &self.connections[id];
             let tenant = connection.tenant().map(|tenant| &*tenant.name);
-            self.settings.recorder.limit_reached(connection.session, tenant, requests, now);
+            self.settings.recorder.limit_reached(connection.session.id(), tenant, requests, now);
         }
     }
 
@@ -302,7 +302,7 @@ impl Frontend {
                 self.flow.accounts.count_slowed(&connection.holder);
                 let tenant = connection.tenant().map(|tenant| &*tenant.name);
                 let by_limit = waits.for_limit > waited / 2;
-                self.settings.recorder.slowed(connection.session, tenant, by_limit, waited, now);
+                self.settings.recorder.slowed(connection.session.id(), tenant, by_limit, waited, now);
             }
         }
         self.settings.ensemble.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
@@ -314,7 +314,7 @@ impl Frontend {
             let connection = &self.connections[id];
             connection.flow.paused() == Some(Pause::Capacity)
                 && connection.buffered() == 0
-                && now.since(connection.activity.last_heard()) > Millis::from(connection.timeout_ms) / 6
+                && now.since(connection.activity.last_heard()) > connection.session.timeout() / 6
         };
         for id in self.flow.paused().iter().copied().filter(is_due).collect::<Vec<_>>() {
             self.flow.resume(&mut self.connections, id, now);

@@ -253,7 +253,8 @@ impl Frontend {
         pin.set_limit(self.pinned_limit());
         self.connections[id].output.hold_back();
         let auth = self.connections[id].auth.clone();
-        let cursor = ReadCursor::new(&request.request, self.connections[id].session, self.settings.limits);
+        let cursor =
+            ReadCursor::new(&request.request, self.connections[id].session.id(), self.settings.limits);
         ActiveReply { request, pin, auth, cursor, stage, following: VecDeque::new() }
     }
 

@@ -8,7 +8,7 @@ use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId};
 
 use crate::Finding;
-use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
+use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::{Effect, Frontend};
 use crate::stalls::Stall;
 use crate::{ConnId, ConnToken};
@@ -40,7 +40,7 @@ impl Assessment {
     }
 
     /// Forgets an interrupted handshake that will not be committed.
-    pub(super) fn forget(&mut self, connection: ConnToken) {
+    pub(in crate::frontend) fn forget(&mut self, connection: ConnToken) {
         self.interrupted.remove(&connection.serial);
     }
 
@@ -62,8 +62,8 @@ impl Frontend {
             return Vec::new();
         }
         let (mut next_scan, mut changed, mut waiting) = (MonoTime::MAX, Vec::new(), Vec::new());
-        for connection in self.connections.iter().filter(|c| c.has_replicated_session()) {
-            let timeout = Millis::from(connection.timeout_ms);
+        for connection in self.connections.iter().filter(|c| c.session.is_attached()) {
+            let timeout = connection.session.timeout();
             let overdue_at = connection.activity.last_heard() + timeout / 2;
             next_scan = next_scan.min(overdue_at.max(now + timeout / 8));
             let is_healthy = overdue_at > now && connection.end.is_none();
@@ -89,7 +89,12 @@ impl Frontend {
             (connection.activity.finding, connection.activity.is_final) = (finding, connection.end.is_some());
             // A close that is no failure, as at the end of the session, leaves the earlier finding.
             if finding != Finding::None || connection.end.is_none() {
-                self.settings.recorder.assessed(connection.session, connection.generation, finding, stalled);
+                self.settings.recorder.assessed(
+                    connection.session.id(),
+                    connection.session.generation(),
+                    finding,
+                    stalled,
+                );
             }
             if self.silent_since(id).is_some() {
                 self.effects.push(Effect::Probe(id));
@@ -108,7 +113,11 @@ impl Frontend {
     /// Records whether the host of a silent connection answers, or `None` if the probes do not decide.
     pub fn probed(&self, id: ConnId, host_answers: Option<bool>) {
         if let Some(connection) = self.connections.get(id) {
-            self.settings.recorder.probed(connection.session, connection.generation, host_answers);
+            self.settings.recorder.probed(
+                connection.session.id(),
+                connection.session.generation(),
+                host_answers,
+            );
         }
     }
 
@@ -116,7 +125,7 @@ impl Frontend {
     pub(in crate::frontend) fn assess_xids(&self, id: ConnId) {
         let connection = &self.connections[id];
         if connection.own_xid().is_some_and(|xid| xid.0 > LAST_XIDS) {
-            self.settings.recorder.xids_exhausted(connection.session);
+            self.settings.recorder.xids_exhausted(connection.session.id());
         }
     }
 
@@ -132,21 +141,21 @@ impl Frontend {
         if connection.proxy.polls_status() {
             recorder.polling_ended(connection.peer, now);
         }
-        if !connection.has_replicated_session() {
+        if !connection.session.is_attached() {
             return;
         }
         self.assess_xids(id);
         let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
         if finding == Finding::Silent {
-            self.heartbeats.record_silence(connection, Some(connection.generation), recorder, now);
+            self.heartbeats.record_silence(connection, Some(connection.session.generation()), recorder, now);
         }
         if finding != Finding::None && !connection.activity.is_final {
-            recorder.assessed(connection.session, connection.generation, finding, stalled);
+            recorder.assessed(connection.session.id(), connection.session.generation(), finding, stalled);
         }
     }
 
     /// Records the connection of a session whose client never received the response to its handshake.
-    pub(super) fn assess_interrupted(
+    pub(in crate::frontend) fn assess_interrupted(
         &mut self,
         token: ConnToken,
         (session, generation): (SessionId, Generation),
@@ -172,7 +181,7 @@ impl Frontend {
     }
 
     fn interrupted(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> Option<Interrupted> {
-        let Phase::Connecting(connecting) = &connection.phase else { return None };
+        let connecting = connection.session.submitted()?;
         let end = connection.end.unwrap_or(end);
         let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, now) {
             (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => {
@@ -184,7 +193,7 @@ impl Frontend {
     }
 
     fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
-        let patience = Millis::from(connection.timeout_ms) / 2;
+        let patience = connection.session.timeout() / 2;
         let is_overdue = |since: MonoTime| now.since(since) >= patience + self.stalled_since(since, now);
         match connection.flow.paused() {
             None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
@@ -211,9 +220,12 @@ impl Frontend {
             Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed => {
                 (Finding::Overloaded, Millis::ZERO)
             }
-            Finding::None => {
-                self.first_failure(end, connection.activity.last_heard(), connection.timeout_ms, now)
-            }
+            Finding::None => self.first_failure(
+                end,
+                connection.activity.last_heard(),
+                connection.session.timeout_ms(),
+                now,
+            ),
             _ => (earlier, Millis::ZERO),
         }
     }

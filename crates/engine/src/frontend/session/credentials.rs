@@ -36,7 +36,7 @@ impl Frontend {
         let auth = &self.settings.auth;
         // The local socket and the sessions of the HTTP API have no port.
         let is_served =
-            |it: &&Connection| it.has_replicated_session() && it.peer.port() != 0 && auth.admits(&it.auth);
+            |it: &&Connection| it.session.is_attached() && it.peer.port() != 0 && auth.admits(&it.auth);
         self.connections.iter().filter(is_served).find_map(|connection| {
             let can_log_in = |auth: &AuthSettings, user: &str| {
                 auth.credentials(user).contains(&connection.login.credential())
@@ -69,7 +69,8 @@ impl Frontend {
                 ![current, Default::default()].contains(&connection.login.credential())
             })
         };
-        let found: Vec<_> = self.connections.iter().filter(is_old).take(limit).map(|it| it.session).collect();
+        let found: Vec<_> =
+            self.connections.iter().filter(is_old).take(limit).map(|it| it.session.id()).collect();
         self.may_have_old_logins = !found.is_empty();
         found
     }

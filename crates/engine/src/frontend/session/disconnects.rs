@@ -2,7 +2,7 @@
 //! clients"). The request reaches the connection's frontend through the replica.
 
 use ostler_recorder::ClientKind;
-use ostler_types::time::{Millis, MonoTime};
+use ostler_types::time::MonoTime;
 
 use crate::ConnToken;
 use crate::disconnect::Disconnect;
@@ -31,7 +31,7 @@ impl Frontend {
         let connection = &self.connections[id];
         if connection.client_kind() == client {
             // Pings are not answered meanwhile, and clients give up after two thirds of their timeout without a reply.
-            self.disconnects.push((connection.token, now + Millis::from(connection.timeout_ms) / 3));
+            self.disconnects.push((connection.token, now + connection.session.timeout() / 3));
         }
     }
 

@@ -1,22 +1,14 @@
-//! Enforces the serving lease on connections (invariant 8b).
-//!
-//! No request is taken from a connection whose lease has expired. The connection stays open while its client can be
-//! expected to wait, and continues if the lease is renewed.
-//!
-//! Nor is one taken a whole timeout after the previous one, because the leader may have decided the expiry (invariant 8e). The client must
-//! reconnect, and the log then orders its attach against that expiry.
+//! Applies the [rule for serving a connection](crate::frontend::connection::session_state) to input, and to idle connections.
 
 use ostler_types::time::{Millis, MonoTime};
 
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{Connection, ConnectionEnd, Pause, Phase};
-use crate::shared::lease::LeaseState;
+use crate::frontend::connection::Pause;
+use crate::frontend::connection::session_state::{Service, Work};
 
 /// Interval between checks of all connections while some leases may have expired.
 const CHECK_INTERVAL_MS: Millis = Millis(10);
-/// The leader's clock may gain one part in this many on the clock of this server.
-const CLOCK_TOLERANCE: u64 = 128;
 
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct LeaseChecks {
@@ -29,67 +21,34 @@ pub(in crate::frontend) struct LeaseChecks {
 
 impl LeaseChecks {
     /// Includes a connection with this timeout.
-    pub(super) fn cover(&mut self, timeout_ms: u32) {
+    pub(in crate::frontend) fn cover(&mut self, timeout_ms: u32) {
         self.shortest_timeout_ms = Some(timeout_ms.min(self.shortest_timeout_ms.unwrap_or(u32::MAX)));
     }
 }
 
-impl Connection {
-    /// Returns the timeout on which the connection's lease depends, if it needs one.
-    fn leased_timeout_ms(&self) -> Option<u32> {
-        match &self.phase {
-            // Read-only sessions exist only while there is no contact with a quorum.
-            _ if self.is_read_only => None,
-            Phase::Established => Some(self.timeout_ms),
-            Phase::Checking(checking) => Some(checking.timeout_ms),
-            Phase::Connecting(connecting) => Some(connecting.timeout_ms),
-            Phase::Fresh | Phase::Text => None,
-        }
-    }
-}
-
 impl Frontend {
-    /// Returns whether requests may be taken from this connection. If so, its session lasts for a timeout from its last heartbeat.
-    #[inline]
-    pub(in crate::frontend) fn renew_session(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let is_valid = self.lease_state(id, now) == LeaseState::Valid && !self.has_timed_out(id, now);
-        if is_valid {
-            self.connections[id].activity.renew();
-        }
-        is_valid
-    }
-
-    #[inline]
-    pub(super) fn has_timed_out(&self, id: ConnId, now: MonoTime) -> bool {
-        let connection = &self.connections[id];
-        let timeout = Millis::from(connection.timeout_ms);
-        let deadline = connection.activity.renewed + (timeout - timeout / CLOCK_TOLERANCE);
-        // A single server counts no silence that its frontends have not reported, so its connections survive a stall.
-        now >= deadline
-            && connection.has_replicated_session()
-            && (!self.settings.lease.is_alone() || self.heartbeats.reported_through() >= deadline)
-    }
-
-    /// Closes a connection that cannot wait for a renewal any longer. Returns whether it did.
+    /// Closes a connection that may get no more replies. Returns whether it did.
     pub(in crate::frontend) fn close_if_lease_ended(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let has_ended = self.lease_state(id, now) == LeaseState::Ended;
-        if has_ended {
-            self.close(id, ConnectionEnd::LeaseOver);
+        let service = self.connections[id].session.service(Work::Reply, &self.settings.lease, now);
+        if let Service::Close(end) = service {
+            self.close(id, end);
         }
-        has_ended
+        matches!(service, Service::Close(_))
     }
 
-    /// Closes those of these connections that may get no event. An event restarts a client's read timeout, which this long after the
-    /// contact could outlast its session. The client restores its watches when it reconnects.
+    /// Closes those of these connections that may get no event. Their clients restore their watches when they reconnect.
     #[inline]
     pub(in crate::frontend) fn close_unless_notifiable(&mut self, ids: &[ConnId], now: MonoTime) {
         if self.settings.lease.holds_for_all(now) {
             return;
         }
         for &id in ids {
-            if matches!(self.lease_state(id, now), LeaseState::AwaitingLeader | LeaseState::Ended) {
-                self.connections[id].cancel_progress();
-                self.close(id, ConnectionEnd::LeaseOver);
+            if let Some(connection) = self.connections.get_mut(id)
+                && let Service::Close(end) =
+                    connection.session.service(Work::Event, &self.settings.lease, now)
+            {
+                connection.cancel_progress();
+                self.close(id, end);
             }
         }
     }
@@ -97,16 +56,13 @@ impl Frontend {
     /// Pauses or closes a connection that has input, unless its requests may be taken.
     #[inline(always)]
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
-        // The core may renew the lease at any moment, so it is read only once.
-        match self.lease_state(id, now) {
-            LeaseState::Valid if self.has_timed_out(id, now) => self.close(id, ConnectionEnd::TimedOut),
-            LeaseState::Valid => self.connections[id].activity.renew(),
-            LeaseState::Suspended | LeaseState::AwaitingLeader if self.wants_read(id) => {
+        match self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now) {
+            Service::Wait if self.wants_read(id) => {
                 self.pause(id, Pause::Lease);
                 self.lease_checks.has_paused = true;
             }
-            LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
-            LeaseState::Suspended | LeaseState::AwaitingLeader => {}
+            Service::Close(end) => self.close(id, end),
+            Service::Serve | Service::Wait => {}
         }
     }
 
@@ -131,30 +87,17 @@ impl Frontend {
         }
         self.lease_checks = LeaseChecks { next: now + CHECK_INTERVAL_MS, ..LeaseChecks::default() };
         for id in self.connection_ids() {
-            if let Some(timeout_ms) = self.connections[id].leased_timeout_ms() {
+            if let Some(timeout_ms) = self.connections[id].session.leased_timeout_ms() {
                 self.lease_checks.cover(timeout_ms);
             }
             let is_paused = self.connections[id].flow.paused() == Some(Pause::Lease);
             self.lease_checks.has_paused |= is_paused;
-            match self.lease_state(id, now) {
-                LeaseState::Valid if is_paused => self.make_runnable(id),
-                LeaseState::Ended => self.close(id, ConnectionEnd::LeaseOver),
-                LeaseState::Valid | LeaseState::Suspended | LeaseState::AwaitingLeader => {}
+            match self.connections[id].session.service(Work::Input, &self.settings.lease, now) {
+                Service::Serve if is_paused => self.make_runnable(id),
+                Service::Close(end) => self.close(id, end),
+                Service::Serve | Service::Wait => {}
             }
         }
         self.resume_if_ready(now);
-    }
-
-    fn lease_state(&self, id: ConnId, now: MonoTime) -> LeaseState {
-        let lease = &self.settings.lease;
-        if lease.holds_for_all(now) {
-            return LeaseState::Valid;
-        }
-        let Some(connection) = self.connections.get(id) else { return LeaseState::Valid };
-        match (connection.leased_timeout_ms(), &connection.phase) {
-            (Some(timeout_ms), Phase::Established) => lease.state(connection.session, timeout_ms, now),
-            (Some(timeout_ms), _) if !lease.admits(timeout_ms, now) => LeaseState::Ended,
-            _ => LeaseState::Valid,
-        }
     }
 }

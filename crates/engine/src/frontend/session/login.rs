@@ -5,7 +5,7 @@ use std::fmt;
 
 use ostler_sasl::{Credential, Failure, ServerSession, Step};
 use ostler_tree::State;
-use ostler_types::time::{Millis, MonoTime};
+use ostler_types::time::MonoTime;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
@@ -139,8 +139,8 @@ impl Frontend {
     fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
         let connection = &mut self.connections[id];
         let (before, added) = (connection.auth.len(), connection.add_identities(ids));
-        if connection.auth.len() > before && connection.has_replicated_session() {
-            let (session, generation) = (connection.session, connection.generation);
+        if connection.auth.len() > before && connection.session.is_attached() {
+            let (session, generation) = (connection.session.id(), connection.session.generation());
             self.settings.recorder.identified(session, generation, &connection.auth);
             if !self.settings.auth.required.is_empty() && self.is_authenticated(id) {
                 self.settings.auth.failed_resumes.forget(session);
@@ -151,8 +151,8 @@ impl Frontend {
 
     /// Records a resume on a server that requires an identity.
     #[cold]
-    pub(super) fn note_resume(&self, id: ConnId, state: &State, now: MonoTime) {
-        let (session, failed) = (self.connections[id].session, &self.settings.auth.failed_resumes);
+    pub(in crate::frontend) fn note_resume(&self, id: ConnId, state: &State, now: MonoTime) {
+        let (session, failed) = (self.connections[id].session.id(), &self.settings.auth.failed_resumes);
         match state.session(session).filter(|_| !self.is_authenticated(id)) {
             Some(row) => failed.record(Resume::new(session, row, now), |it| state.session(it).is_some()),
             None => failed.forget(session),
@@ -252,8 +252,8 @@ impl Frontend {
         let Some(Head { xid, operation, .. }) = Head::decode(rest, false) else { return false };
         // Each of these requests renews the session, so they cannot go on for ever.
         let connection = &self.connections[id];
-        let since = connection.activity.attached;
-        if operation.kind() == Kind::Auth && now.since(since) <= Millis::from(connection.timeout_ms) {
+        let since = connection.activity.attached();
+        if operation.kind() == Kind::Auth && now.since(since) <= connection.session.timeout() {
             return false;
         }
         let required = self.settings.auth.required.join(" or ");
@@ -311,6 +311,7 @@ impl Frontend {
 mod tests {
     use ostler_sasl::jaas::JaasFile;
     use ostler_sasl::{ClientSession, ClientStep, Credentials, Mechanism, ServerSettings};
+    use ostler_types::time::Millis;
     use ostler_wire::keeper::FEATURE_FLAGS;
 
     use super::*;
@@ -440,7 +441,7 @@ mod tests {
     fn other_identities_keep_a_session_only_for_a_timeout() {
         let (mut frontend, id) = requiring(&["sasl"], false);
         let digest = Request::Auth { scheme: Some("digest".into()), auth: Some(b"bob:x") };
-        let step = Millis::from(frontend.connections[id].timeout_ms * 2 / 5);
+        let step = Millis::from(frontend.connections[id].session.timeout_ms() * 2 / 5);
         for (now, end) in [
             (START + step, None),
             (START + step + step, None),

@@ -7,12 +7,14 @@
 //! the clients resume their sessions or open normal ones.
 
 use ostler_tree::{EndCause, State};
-use ostler_types::time::{Millis, MonoTime};
+use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Xid};
-use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
+use ostler_wire::{ConnectResponse, OpCode, ReplyWriter};
 
+use super::handshake::is_secret_of;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{Connection, ConnectionEnd, Phase};
+use crate::frontend::connection::session_state::Connecting;
+use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::request::RequestContext;
 use crate::frontend::request::operation::{Kind, Operation};
 use crate::{ConnId, ConnToken};
@@ -36,10 +38,10 @@ impl Connection {
     /// Whether the connection is read-only, and the operation needs other servers.
     #[inline]
     pub(in crate::frontend) fn lacks_quorum_for(&self, operation: Operation) -> bool {
-        self.is_read_only
+        self.session.is_read_only()
             && match operation.kind() {
                 Kind::Ping => false,
-                Kind::Close => !is_read_only_id(self.session),
+                Kind::Close => !is_read_only_id(self.session.id()),
                 kind => kind == Kind::Write || operation.is(OpCode::Sync) || self.is_linearizable,
             }
     }
@@ -54,11 +56,10 @@ impl Frontend {
     }
 
     /// Opens a read-only session if the client allows that. Returns whether it was opened.
-    pub(super) fn open_read_only(
+    pub(in crate::frontend) fn open_read_only(
         &mut self,
         id: ConnId,
-        request: &ConnectRequest<'_>,
-        timeout_ms: u32,
+        request: &Connecting,
         state: &State,
         now: MonoTime,
     ) -> bool {
@@ -75,24 +76,21 @@ impl Frontend {
             (self.new_read_only_id(), (self.settings.generate_secret)())
         } else {
             // Another server may have a newer session or secret than this one.
-            let Some(secret) = request.password.and_then(|p| <[u8; 16]>::try_from(p).ok()) else {
+            let Some(secret) = request.secret else {
                 return false;
             };
             // Curator and kazoo would keep their locks although the quorum expires the session.
-            if !self.connections[id].is_ostler_client || !self.is_secret_of(request.session, &secret, state) {
+            if !self.connections[id].is_ostler_client || !is_secret_of(request.session, &secret, state) {
                 return false;
             }
             (request.session, secret)
         };
         let connection = &mut self.connections[id];
-        connection.phase = Phase::Established;
-        connection.is_read_only = true;
-        connection.session = session;
-        connection.timeout_ms = timeout_ms;
+        connection.session.open_read_only(session, request.timeout_ms);
         connection.activity.restart(now);
         ConnectResponse {
             protocol_version: 0,
-            timeout_ms: timeout_ms as i32,
+            timeout_ms: request.timeout_ms as i32,
             session,
             password: Some(&secret),
             read_only: Some(true),
@@ -143,11 +141,11 @@ impl Frontend {
                 return false;
             }
             let connection = &self.connections[token.id];
-            let is_silent = now.since(connection.activity.last_heard()) > Millis::from(connection.timeout_ms);
+            let is_silent = now.since(connection.activity.last_heard()) > connection.session.timeout();
             if is_over {
                 self.close(token.id, ConnectionEnd::ReadOnlyOver);
             } else if is_silent && connection.flow.paused().is_none() {
-                let is_own = is_read_only_id(connection.session);
+                let is_own = is_read_only_id(connection.session.id());
                 let end = ConnectionEnd::SessionEnded(EndCause::Expired);
                 self.close(token.id, if is_own { end } else { ConnectionEnd::PeerClosed });
             } else {

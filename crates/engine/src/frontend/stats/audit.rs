@@ -63,7 +63,7 @@ impl Frontend {
 
     fn audited(&self, id: ConnId) -> (Option<SessionId>, Arc<[AuthId]>) {
         let connection = &self.connections[id];
-        let session = Some(connection.session).filter(|&session| session != SessionId::NONE);
+        let session = Some(connection.session.id()).filter(|&session| session != SessionId::NONE);
         (session, connection.auth.clone())
     }
 }

@@ -26,7 +26,7 @@ impl Frontend {
     ) {
         let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
         if bytes <= LARGE_REPLY_BYTES
-            || !connection.has_replicated_session()
+            || !connection.session.is_attached()
             || connection.keeper.is_recognised()
         {
             return;
@@ -40,7 +40,7 @@ impl Frontend {
             _ => recorder.large_znode(path),
         }
         if bytes > JAVA_REPLY_BYTES {
-            recorder.large_reply(connection.session, connection.generation, reply, now);
+            recorder.large_reply(connection.session.id(), connection.session.generation(), reply, now);
         }
     }
 
@@ -68,7 +68,7 @@ impl Frontend {
         if u64::from(packet.bytes) >= near(limit as u64) {
             let left = limit.saturating_sub(packet.bytes as usize);
             self.settings.recorder.nearly_oversized(
-                self.connections[id].session,
+                self.connections[id].session.id(),
                 packet.path.clone(),
                 left,
                 now,
@@ -92,6 +92,6 @@ impl Frontend {
         let path = read
             .as_ref()
             .map_or_else(|| first_path(op.code(), &request.body), |(read, _)| read.path().as_bytes());
-        self.settings.recorder.denied(self.connections[id].session, op.name(), path, now);
+        self.settings.recorder.denied(self.connections[id].session.id(), op.name(), path, now);
     }
 }

@@ -57,7 +57,7 @@ fn a_connection_is_in_the_capacity_queue_once_per_wait() {
         send(&mut frontend, other, &sync(), START);
     }
     frontend.receive(id, &encoded(&set(b"x")).repeat(5), START);
-    let write = frontend.connections[id].newest_write();
+    let write = frontend.connections[id].session.newest_write().unwrap();
     publish(&mut frontend, &inbox, 6, ordering::applied(write), START);
     assert_eq!(left(&frontend, "connections in the capacity queue"), Some(1));
     for (other, expected) in others.into_iter().zip([2, 3]) {

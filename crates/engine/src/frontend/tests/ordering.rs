@@ -29,7 +29,7 @@ pub(super) fn applied(id: WriteId) -> Published {
 
 /// Publishes the result of a connection's only write in flight.
 fn answer_write(frontend: &mut Frontend, inbox: &Inbox, id: ConnId) {
-    let write = frontend.connections[id].newest_write();
+    let write = frontend.connections[id].session.newest_write().unwrap();
     publish(frontend, inbox, 6, applied(write), START);
 }
 

@@ -8,7 +8,7 @@ use ostler_wire::connect::PASSWORD_BYTES;
 use ostler_wire::keeper::{Dialect, NOT_HERE, Transport};
 
 use crate::ConnId;
-use crate::frontend::connection::{Connection, ConnectionEnd, Pause, Phase};
+use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
 use crate::frontend::{Frontend, MAX_PRE_SESSION_BYTES};
 
 impl Connection {
@@ -27,7 +27,7 @@ impl Connection {
                 | ConnectionEnd::SnapshotInstalled
                 | ConnectionEnd::Shutdown
         );
-        if self.transport.is_some() && !matches!(self.phase, Phase::Established) && is_elsewhere {
+        if self.transport.is_some() && !self.session.is_established() && is_elsewhere {
             ConnectResponse {
                 protocol_version: NOT_HERE,
                 timeout_ms: 0,
@@ -68,10 +68,7 @@ impl Frontend {
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
-        if !self.close_if_lease_ended(id, now)
-            && is_much
-            && !matches!(self.connections[id].phase, Phase::Established)
-        {
+        if !self.close_if_lease_ended(id, now) && is_much && !self.connections[id].session.is_established() {
             self.pause(id, Pause::Session);
         }
         self.feed_translated(id, &state, now);
@@ -83,7 +80,7 @@ impl Frontend {
         while let Some(connection) = self.connections.get_mut(id)
             && connection.end.is_none()
             && connection.flow.paused().is_none()
-            && matches!(connection.phase, Phase::Established)
+            && connection.session.is_established()
             && let Some(transport) = &mut connection.transport
         {
             match transport.next_frames() {

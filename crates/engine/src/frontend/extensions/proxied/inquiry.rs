@@ -10,6 +10,7 @@ use super::replay::misses_no_event;
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::ConnectionEnd;
+use crate::frontend::session::handshake::is_secret_of;
 
 /// Number of znodes that one inquiry may visit.
 const MAX_VISITS: usize = 4_096;
@@ -50,7 +51,7 @@ impl Frontend {
     }
 
     fn would_attach(&self, inquiry: &Inquiry<'_>, state: &State, now: MonoTime) -> bool {
-        inquiry.password.try_into().is_ok_and(|secret| self.is_secret_of(inquiry.session, secret, state))
+        inquiry.password.try_into().is_ok_and(|secret| is_secret_of(inquiry.session, secret, state))
             && inquiry.timeout_ms <= *self.settings.session_timeout_ms.end()
             && self.settings.lease.admits(inquiry.timeout_ms, now)
     }

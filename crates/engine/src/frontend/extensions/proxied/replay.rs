@@ -154,9 +154,7 @@ impl Frontend {
         let is_allowed = match step {
             // The client of a proxy must not disturb the proxy's own replay.
             _ if is_proxied => xid == PROXY_XID,
-            ReplayStep::Progress | ReplayStep::From(_) | ReplayStep::End => {
-                connection.has_replicated_session()
-            }
+            ReplayStep::Progress | ReplayStep::From(_) | ReplayStep::End => connection.session.is_attached(),
             ReplayStep::Writes | ReplayStep::Before(_) | ReplayStep::Write(_) => false,
         };
         if !is_allowed {
@@ -169,8 +167,9 @@ impl Frontend {
             ReplayStep::Writes => return self.reply_in_doubt(id, xid, state).map(|()| true),
             ReplayStep::From(position) => self.begin_replay(id, position, state)?,
             ReplayStep::Before(write) => {
-                let pin =
-                    state.pin_before(connection.session, write).filter(|pin| state.view_at(pin).is_some());
+                let pin = state
+                    .pin_before(connection.session.id(), write)
+                    .filter(|pin| state.view_at(pin).is_some());
                 let before = pin.map_or(Zxid(write.0 - 1), Pin::zxid);
                 if connection.replay_mut()?.position > before || write > state.last_zxid() {
                     return Err(ErrorCode::NoNode);
@@ -286,7 +285,7 @@ impl Frontend {
     /// Returns the frame that answered the session's write with this zxid, if this server has all of it.
     fn recorded_reply(&self, cx: RequestContext<'_>, write: Zxid) -> Result<Vec<u8>, ErrorCode> {
         let connection = &self.connections[cx.id];
-        let record = cx.state.session(connection.session).and_then(|row| row.in_doubt.as_deref());
+        let record = cx.state.session(connection.session.id()).and_then(|row| row.in_doubt.as_deref());
         let outcome = record.and_then(|record| record.outcomes().find(|outcome| outcome.zxid == write));
         let (error, body) = outcome
             .and_then(|outcome| Some((outcome.error, cx.state.reply_of(outcome)?)))

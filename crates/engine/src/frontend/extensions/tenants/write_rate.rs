@@ -77,7 +77,7 @@ impl Frontend {
         }
         let is_pipelined = !connection.queue().is_empty() || request.received < now;
         let backlog = connection.backlog().filter(|it| is_pipelined || it.is_overdue());
-        let backlog = Backlog::of_write(backlog, connection.timeout_ms.into(), request.received, now);
+        let backlog = Backlog::of_write(backlog, connection.session.timeout(), request.received, now);
         let latest = if connection.is_stock() {
             // A refusal would cost it its connection. Reservations are made in order, however distant, so no connection starves.
             MonoTime::MAX

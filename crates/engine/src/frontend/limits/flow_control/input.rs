@@ -11,7 +11,7 @@ use super::{ALLOWANCE, ConnectionFlow, FlowControl, LARGE_REQUEST_FACTOR, waits_
 use crate::ConnId;
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::connections::Connections;
-use crate::frontend::connection::{Connection, Pause, Phase};
+use crate::frontend::connection::{Connection, Pause};
 
 /// The reservations of a frontend may take the headroom divided by this number.
 const RESERVED_HEADROOM_DIVISOR: u64 = 8;
@@ -77,7 +77,7 @@ impl Connection {
     /// request, so it needs a large reservation, and counts only if `counts_record`.
     fn required_reservation(&self, max_frame: usize, counts_record: bool) -> usize {
         let held = if counts_record { self.held_input() } else { self.buffered() };
-        if held < ALLOWANCE || !matches!(self.phase, Phase::Established) {
+        if held < ALLOWANCE || !self.session.is_established() {
             return 0;
         }
         match self.decoder.buffer().first_chunk() {

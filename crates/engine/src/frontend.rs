@@ -22,12 +22,25 @@
 //! | [`write`](mod@write) | admits writes to the log |
 //! | [`dispatch`] | takes requests from the input, orders them, and turns applied writes into replies and events |
 
+/// Returns the [handle](limits::handle) of a frontend's connection. Unlike a method, this leaves the frontend's other fields unborrowed.
+macro_rules! handle {
+    ($frontend:ident, $id:expr) => {
+        &mut $crate::frontend::limits::handle::ConnectionMut {
+            inner: &mut $frontend.connections[$id],
+            flow_control: &mut $frontend.flow,
+            effects: &mut $frontend.effects,
+            published: $frontend.published,
+        }
+    };
+}
+
 mod connection;
 mod dispatch;
 mod extensions;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod limits;
+mod lock;
 mod read;
 mod request;
 mod session;
@@ -49,13 +62,14 @@ use crate::auth::AuthSettings;
 use crate::codec::command::CommandBuffer;
 use crate::replica::{FrontendRequests, Handshake};
 use crate::shared::inbox::{Inbox, Publication};
+use crate::shared::turnstile::Reader;
 use crate::{ConnId, ConnToken, EnsembleView, FrontendId, Lease, Migration, SharedState};
 use ostler_watches::{Modes, WatchTable};
 
 use connection::barriers::Barriers;
 use connection::connections::Connections;
 use connection::heartbeats::Heartbeats;
-use connection::{BufferPool, Connection, Pause};
+use connection::{BufferPool, Connection};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use extensions::history_budget::HistoryBudget;
 use extensions::keeper::KeeperSupport;
@@ -65,8 +79,8 @@ pub use extensions::records::api::ApiRequest;
 pub use extensions::records::snapshots::{SnapshotName, SnapshotRead};
 use limits::ceiling::Ceilings;
 use limits::flow_control::{FlowControl, Ready};
+use lock::{Drained, StateLock};
 pub use read::long_reply::{CHILDREN_AT_ONCE, ReadMemory};
-use request::request_queue::RequestQueue;
 pub use session::login::{LoginAnswer, LoginStep};
 pub use stats::histogram::{Histogram, HistogramSnapshot};
 pub use stats::namespaces::{Namespaces, Traffic};
@@ -211,7 +225,7 @@ pub enum Effect {
 pub struct Frontend {
     id: FrontendId,
     settings: FrontendSettings,
-    state: Arc<crate::shared::turnstile::Reader<State>>,
+    state: StateLock,
     inbox: Arc<Inbox>,
     /// An empty queue, which is exchanged for the inbox's.
     spare_inbox: VecDeque<Publication>,
@@ -272,7 +286,7 @@ impl Frontend {
             id,
             lists: read::list_cache::ListCache::new(&settings),
             settings,
-            state: Arc::new(crate::shared::turnstile::Reader::new(state, inbox.turnstile.clone())),
+            state: StateLock::new(Reader::new(state, inbox.turnstile.clone())),
             watches: WatchTable::with_filter(inbox.filter.clone()),
             inbox,
             spare_inbox: VecDeque::new(),
@@ -354,7 +368,7 @@ impl Frontend {
             self.watching_changed();
         }
         if self.has_long_reply_work() {
-            self.advance_long_replies(now);
+            self.serve_locked(now, |frontend, state| frontend.advance_long_replies(state, now));
         }
         self.resume_long_requests(now);
         self.tick_extensions(now);
@@ -567,7 +581,7 @@ impl Frontend {
             return None;
         }
         self.connections[connection.id].output.bytes().extend_from_slice(text);
-        self.flush(connection.id);
+        handle!(self, connection.id).flush();
         Some(self.connections[connection.id].output.len())
     }
 
@@ -651,100 +665,41 @@ impl Frontend {
     /// requests are dropped.
     pub fn begin_shutdown(&mut self) {
         for id in self.connection_ids() {
-            self.stop_reading(id, ConnectionEnd::Shutdown);
-        }
-    }
-
-    /// Takes no more requests from a connection, and closes it with `end` once the outstanding ones are answered.
-    fn stop_reading(&mut self, id: ConnId, end: ConnectionEnd) {
-        self.pause(id, Pause::Closing(end));
-        self.connections[id].decoder.take_buffer();
-        self.flow.release_input(&mut self.connections[id]);
-        self.close_if_stopped(id);
-    }
-
-    /// Closes a connection that is no longer read and has no outstanding requests.
-    fn close_if_stopped(&mut self, id: ConnId) {
-        let connection = &self.connections[id];
-        if let (Some(Pause::Closing(end)), 0) = (connection.flow.paused(), connection.queue().len()) {
-            self.close(id, end);
+            handle!(self, id).stop_reading(ConnectionEnd::Shutdown);
         }
     }
 
     #[inline(always)]
-    fn record_heartbeat(&mut self, id: ConnId, now: MonoTime) {
+    fn record_heartbeat(&mut self, id: ConnId, state: Option<&State>, now: MonoTime) {
         if self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now) {
-            self.record_watches(id);
+            self.record_watches(id, state);
         }
     }
 
     /// Tells the flight recorder how many paths a connection watches, and how many of them do not exist.
     #[cold]
-    fn record_watches(&mut self, id: ConnId) {
+    fn record_watches(&mut self, id: ConnId, state: Option<&State>) {
         let paths = self.watches.paths_of(id);
         let connection = &mut self.connections[id];
         if paths == 0 && !connection.activity.has_recorded_watches {
             return;
         }
-        // The caller may hold the lock already, and must not wait for it otherwise.
-        if let Some(state) = self.state.try_read_recursive().filter(|_| connection.session.is_attached()) {
+        // A caller without the state must not wait for it.
+        let peeked = self.state.peek();
+        if let Some(state) = state.or(peeked.as_deref()).filter(|_| connection.session.is_attached()) {
             let absent = self.watches.estimate(id, |path| state.lookup(path).is_none());
             self.settings.recorder.watching(connection.session.id(), paths, absent);
             connection.activity.has_recorded_watches = paths > 0;
         }
     }
 
-    /// Marks a connection to be closed once its output is written. The first reason is kept.
     fn close(&mut self, id: ConnId, end: ConnectionEnd) {
-        let connection = &mut self.connections[id];
-        if connection.end.is_none() {
-            connection.report_closing(end, self.published);
-            connection.end = Some(end);
-            connection.decoder.take_buffer();
-            connection.send_rejection(end);
-            if end == ConnectionEnd::NotReading {
-                connection.output.discard();
-            }
-            self.flow.release_input(connection);
-            self.flow.stop_waiting(connection);
-            self.flush(id);
-        }
-    }
-
-    #[inline]
-    fn flush(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id];
-        self.flow.count_unsent(connection);
-        connection.owe_progress();
-        self.request_write(id);
-    }
-
-    /// Has the server try to write a connection's output.
-    #[inline]
-    fn request_write(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id];
-        if !connection.is_in_flush {
-            connection.is_in_flush = true;
-            self.effects.push(Effect::Flush(id));
-        }
+        handle!(self, id).close(end);
     }
 
     fn watching_changed(&self) {
         self.inbox.set_watching(!self.watches.is_empty() || self.flow.has_watching_reads());
         self.stats.watches.set(self.watches.count() as u64);
-    }
-
-    #[inline]
-    fn update_queue<T>(&mut self, id: ConnId, change: impl FnOnce(&mut RequestQueue) -> T) -> T {
-        self.flow.update_queue(&mut self.connections[id], change)
-    }
-
-    fn pause(&mut self, id: ConnId, why: Pause) {
-        self.flow.pause(&mut self.connections[id], why);
-    }
-
-    fn make_runnable(&mut self, id: ConnId) {
-        self.flow.make_runnable(&mut self.connections[id]);
     }
 
     /// Serves the connections that are runnable, or whose wait for a budget is over.
@@ -760,22 +715,19 @@ impl Frontend {
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
         self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
-        let state = self.state.clone();
-        let state = state.read();
-        self.drain_inbox(&state, now);
-        self.run_ready(&state, now);
+        self.serve_locked(now, |_, _| {});
     }
 
     /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].
     #[inline(always)]
-    fn run_ready(&mut self, state: &State, now: MonoTime) {
+    fn run_ready(&mut self, state: Drained<'_>, now: MonoTime) {
         if self.flow.has_waiting() {
             self.run_waiting(state, now);
         }
         self.stats.outstanding.set(self.flow.outstanding() as u64);
     }
 
-    fn run_waiting(&mut self, state: &State, now: MonoTime) {
+    fn run_waiting(&mut self, state: Drained<'_>, now: MonoTime) {
         while let Some(ready) =
             self.flow.next_ready(&mut self.connections, &self.settings, self.long_replies.len(), now)
         {

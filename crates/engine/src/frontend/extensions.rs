@@ -37,7 +37,7 @@ impl Frontend {
     pub(super) fn refresh_extensions(&mut self, state: &State, now: MonoTime) {
         self.keeper.refresh(state);
         if self.tenants.refresh(state, &*self.settings.admission, now) {
-            self.begin_watch_recount();
+            self.begin_watch_recount(state);
         }
     }
 
@@ -49,9 +49,7 @@ impl Frontend {
             self.resume(now);
         }
         if self.watches.is_rescanning() {
-            let state = self.state.clone();
-            let _lock = state.read();
-            self.continue_watch_recount();
+            self.with_state(Frontend::continue_watch_recount);
         }
         self.notify_idle_connections(now);
         self.tick_proxies(now);
@@ -74,14 +72,14 @@ impl Frontend {
     }
 
     #[inline]
-    pub(super) fn after_watch_added(&mut self, id: ConnId, path: &str, modes: Modes) {
-        self.count_watch(id, path);
+    pub(super) fn after_watch_added(&mut self, id: ConnId, path: &str, modes: Modes, state: &State) {
+        self.count_watch(id, path, state);
         self.connections[id].report_watched(path, modes);
     }
 
     /// Follows a removeWatches.
-    pub(super) fn after_watch_removed(&mut self, id: ConnId, path: &str, kind: WatcherKind) {
+    pub(super) fn after_watch_removed(&mut self, id: ConnId, path: &str, kind: WatcherKind, state: &State) {
         self.connections[id].report_unwatched(path, kind);
-        self.count_watch(id, path);
+        self.count_watch(id, path, state);
     }
 }

@@ -7,5 +7,6 @@ pub(super) mod ceiling;
 mod eviction;
 pub(super) mod flow_control;
 pub(super) mod growth;
+pub(super) mod handle;
 pub(super) mod refusals;
 pub(super) mod shares;

@@ -18,7 +18,7 @@ pub(super) mod set_watches;
 mod source;
 
 use ostler_recorder::display_name;
-use ostler_tree::Pin;
+use ostler_tree::{Pin, State};
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_watches::Modes;
 use ostler_wire::keeper::{Read, ReplyForm};
@@ -139,7 +139,7 @@ impl Frontend {
         if result == Err(ErrorCode::NoNode) && is_record_read(request.operation, query.path()) {
             return self.serve_record(cx, request);
         }
-        self.set_watch(cx.id, watching, result);
+        self.set_watch(cx, watching, result);
         self.after_read(cx, query.as_read(), result);
         self.answer_read(cx, request, result);
         Ok(())
@@ -168,15 +168,20 @@ impl Frontend {
         else {
             return Err(long_reply(&self.settings));
         };
-        self.set_watch(cx.id, watching, Ok(()));
+        self.set_watch(cx, watching, Ok(()));
         self.record_reply(cx, request, length);
         Ok(())
     }
 
     #[inline(always)]
-    fn set_watch(&mut self, id: ConnId, watching: Option<&Read<'_>>, result: Result<(), ErrorCode>) {
+    fn set_watch(
+        &mut self,
+        cx: &RequestContext<'_>,
+        watching: Option<&Read<'_>>,
+        result: Result<(), ErrorCode>,
+    ) {
         if let Some((read, modes)) = watching.and_then(|read| Some((read, watch_modes(read, result)?))) {
-            self.watch(id, read.path(), modes);
+            self.watch(cx.id, read.path(), modes, cx.state);
         }
     }
 
@@ -190,7 +195,8 @@ impl Frontend {
         let (reads, mut new) = (request.reads(self.settings.limits), 0);
         let mut watching = outline.watching.iter().filter_map(|&offset| reads.at(offset).ok().flatten());
         if self.tenants.applies_to(&self.connections[cx.id])
-            && watching.any(|(read, _)| self.exceeds_watch_limit(cx.id, read.path(), &mut new, cx.now))
+            && watching
+                .any(|(read, _)| self.exceeds_watch_limit(cx.id, read.path(), &mut new, cx.state, cx.now))
         {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
@@ -242,7 +248,7 @@ impl Frontend {
                 if is_record(path) {
                     return self.serve_record(cx, request);
                 }
-                self.watch(id, path, (*mode).into());
+                self.watch(id, path, (*mode).into(), cx.state);
                 // The body is an ErrorResponse with code 0.
                 self.begin_reply(cx).int(0);
             }
@@ -329,7 +335,7 @@ impl Frontend {
     ) {
         let source = Source::new(cx, &self.settings, &self.connections[cx.id].auth, request, outline.form);
         for (read, modes) in source.watches(&outline.watching) {
-            self.watch(cx.id, read.path(), modes);
+            self.watch(cx.id, read.path(), modes, cx.state);
         }
     }
 
@@ -340,8 +346,8 @@ impl Frontend {
             Request::SetWatches(watches) => self.set_watches(id, watches, state),
             Request::SetWatches2 { one_shot, persistent, persistent_recursive } => {
                 self.set_watches(id, one_shot, state);
-                persistent.iter().for_each(|path| self.watch(id, path, Modes::PERSISTENT));
-                persistent_recursive.iter().for_each(|path| self.watch(id, path, Modes::RECURSIVE));
+                persistent.iter().for_each(|path| self.watch(id, path, Modes::PERSISTENT, state));
+                persistent_recursive.iter().for_each(|path| self.watch(id, path, Modes::RECURSIVE, state));
             }
             Request::CheckWatches { path, kind } => {
                 if !self.shows_watch(id, path, *kind, cx.view) {
@@ -353,7 +359,7 @@ impl Frontend {
                     return Err(ErrorCode::NoWatcher);
                 }
                 self.watches.remove(id, path, *kind);
-                self.after_watch_removed(id, path, *kind);
+                self.after_watch_removed(id, path, *kind, state);
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
@@ -380,7 +386,7 @@ impl Frontend {
     /// Refuses a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other requests
     /// without memory close the connection in [`watch`](Self::watch).
     fn check_watch(&mut self, cx: &RequestContext<'_>, path: &str) -> Result<(), Stop> {
-        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.now) {
+        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.state, cx.now) {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
         let has_memory = self.ceilings.admits_watch(cx.id, path, &self.watches, &self.settings);
@@ -389,12 +395,12 @@ impl Frontend {
 
     /// Sets a watch. If there is no memory for it, closes the connection, so that the client does not wait for an event
     /// that never fires.
-    pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes) {
+    pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes, state: &State) {
         if !self.ceilings.admits_watch(id, path, &self.watches, &self.settings) {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);
-        self.after_watch_added(id, path, modes);
+        self.after_watch_added(id, path, modes, state);
         self.watching_changed();
     }
 }

@@ -17,6 +17,7 @@ use ostler_types::{ErrorCode, Xid};
 use ostler_wire::keeper::Reads;
 use ostler_wire::{Limits, OpCode};
 
+use super::Drained;
 use super::extensions::records::snapshots::SnapshotRead;
 use super::read::Outline;
 use super::read::long_reply::LongRequest;
@@ -86,13 +87,14 @@ pub(super) struct RequestContext<'s> {
     pub(super) id: ConnId,
     pub(super) xid: Xid,
     pub(super) received: MonoTime,
-    /// The replicated state. The read lock is held and the inbox is drained.
     pub(super) state: &'s State,
-    /// The znodes at the request's place in its session's order.
+    /// The znodes at the request's position in its session's order. The connection has the events up to it.
     pub(super) view: View<'s>,
     /// Set if `view` may be older than `state`. Later requests or events have then overtaken the request, so it cannot wait.
     pub(super) pin: Option<&'s Pin>,
     pub(super) now: MonoTime,
+    /// Only the constructors can make a context.
+    _sealed: (),
 }
 
 /// Returns the state for a check that needs it.
@@ -186,9 +188,22 @@ impl Deref for Body<'_> {
 }
 
 impl<'s> RequestContext<'s> {
+    /// Returns the context for the current state.
     #[inline]
-    pub(super) fn new(id: ConnId, request: &ClientRequest<'_>, state: &'s State, now: MonoTime) -> Self {
-        let &ClientRequest { xid, received, .. } = request;
-        RequestContext { id, xid, received, state, view: state.view(), pin: None, now }
+    pub(super) fn new(id: ConnId, request: &ClientRequest<'_>, state: Drained<'s>, now: MonoTime) -> Self {
+        let (&ClientRequest { xid, received, .. }, state) = (request, state.get());
+        RequestContext { id, xid, received, state, view: state.view(), pin: None, now, _sealed: () }
+    }
+
+    /// Returns the context for an earlier state, if that is still kept. The inbox may hold later events.
+    pub(super) fn pinned(
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        state: &'s State,
+        pin: &'s Pin,
+        now: MonoTime,
+    ) -> Option<Self> {
+        let (&ClientRequest { xid, received, .. }, view) = (request, state.view_at(pin)?);
+        Some(RequestContext { id, xid, received, state, view, pin: Some(pin), now, _sealed: () })
     }
 }

@@ -66,8 +66,8 @@ impl<T> Reader<T> {
         ReadGuard { value: self.lock.read(), _turn: turn }
     }
 
-    /// Never waits, and succeeds if the caller already holds the lock.
-    pub(crate) fn try_read_recursive(&self) -> Option<RwLockReadGuard<'_, T>> {
+    /// Never waits. It fails only while a writer holds the lock.
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
         self.lock.try_read_recursive()
     }
 

@@ -187,7 +187,7 @@ impl Frontend {
             || connection.flow.paused().is_some()
             || connection.transport.is_some()
         {
-            self.make_runnable(id);
+            handle!(self, id).make_runnable();
         }
     }
 }

@@ -4,7 +4,6 @@
 //! Most writes do not depend on the replicated state. Those at the start of the input are therefore tried without its lock, and do
 //! not wait for the thread that applies entries. That is the same path, with `None` for the state.
 
-use ostler_tree::State;
 use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 use ostler_wire::first_path;
@@ -16,7 +15,7 @@ use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::{Body, ClientRequest};
-use crate::frontend::{Effect, Frontend};
+use crate::frontend::{Drained, Effect, Frontend};
 use crate::{ConnId, LargePacket};
 
 impl Frontend {
@@ -35,7 +34,7 @@ impl Frontend {
         let is_write =
             Head::decode(input.rest(), false).is_some_and(|head| head.operation.kind() == Kind::Write);
         if is_write {
-            self.record_heartbeat(id, now);
+            self.record_heartbeat(id, None, now);
             let service = self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now);
             if service == Service::Serve && self.take_frames(id, &mut input, None, now) == Halt::Wait {
                 self.keep_input(id, input, now);
@@ -43,12 +42,10 @@ impl Frontend {
                 return self.resume_if_ready(now);
             }
         }
-        let state = self.state.clone();
-        let state = state.read();
-        self.drain_inbox(&state, now);
-        self.record_heartbeat(id, now);
-        self.feed(id, input, &state, now);
-        self.run_ready(&state, now);
+        self.serve_locked(now, |frontend, state| {
+            frontend.record_heartbeat(id, Some(&state), now);
+            frontend.feed(id, input, state, now);
+        });
     }
 
     /// Like [`receive`](Self::receive), for a TLS connection. `undecrypted` is the length of the incomplete record that the server
@@ -66,7 +63,7 @@ impl Frontend {
     }
 
     /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
-    pub(in crate::frontend) fn resume_input(&mut self, id: ConnId, state: &State, now: MonoTime) {
+    pub(in crate::frontend) fn resume_input(&mut self, id: ConnId, state: Drained<'_>, now: MonoTime) {
         let connection = &self.connections[id];
         if connection.end.is_some() || matches!(connection.flow.paused(), Some(Pause::Closing(_))) {
             return;
@@ -74,7 +71,7 @@ impl Frontend {
         let was_paused = connection.flow.paused().is_some();
         if was_paused {
             if let Some(why) = self.pause_reason(id, connection.decoder.buffer()) {
-                return self.pause(id, why);
+                return handle!(self, id).pause(why);
             }
             self.flow.resume(&mut self.connections, id, now);
         }
@@ -92,7 +89,7 @@ impl Frontend {
         &mut self,
         id: ConnId,
         mut input: Input<'_>,
-        state: &State,
+        state: Drained<'_>,
         now: MonoTime,
     ) {
         if !input.rest().is_empty() {
@@ -125,7 +122,7 @@ impl Frontend {
         &mut self,
         id: ConnId,
         input: &mut Input<'_>,
-        state: Option<&State>,
+        state: Option<Drained<'_>>,
         now: MonoTime,
     ) -> Halt {
         loop {
@@ -161,7 +158,7 @@ impl Frontend {
     }
 
     pub(in crate::frontend) fn halt<T>(&mut self, id: ConnId, why: Pause) -> Result<T, Halt> {
-        self.pause(id, why);
+        handle!(self, id).pause(why);
         Err(Halt::Wait)
     }
 
@@ -171,14 +168,14 @@ impl Frontend {
         &mut self,
         id: ConnId,
         rest: &[u8],
-        state: Option<&State>,
+        state: Option<Drained<'_>>,
         now: MonoTime,
     ) -> Result<usize, Halt> {
         let (connection, locked) = (&self.connections[id], || state.ok_or(Halt::NeedsState));
         match &connection.session {
             session if session.is_established() => {}
             session if session.is_fresh() => {
-                return self.take_first_frame(id, rest, locked()?, now).ok_or(Halt::Wait);
+                return self.take_first_frame(id, rest, &*locked()?, now).ok_or(Halt::Wait);
             }
             // Input that follows a four-letter word is discarded.
             session if session.is_text() => return Ok(rest.len()),
@@ -211,7 +208,7 @@ impl Frontend {
         id: ConnId,
         head: Head,
         body: &[u8],
-        state: Option<&State>,
+        state: Option<Drained<'_>>,
         now: MonoTime,
     ) -> Result<(), Halt> {
         let connection = &self.connections[id];
@@ -232,7 +229,7 @@ impl Frontend {
         if is_too_large {
             return self.halt(id, Pause::Capacity);
         }
-        match self.clear_request(id, head.operation, body, Some(state), now) {
+        match self.clear_request(id, head.operation, body, Some(&state), now) {
             Clearance::Wait => return Err(Halt::Wait),
             Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
             Clearance::Serve => {
@@ -250,13 +247,13 @@ impl Frontend {
         id: ConnId,
         head: Head,
         start: &[u8],
-        state: &State,
+        state: Drained<'_>,
         now: MonoTime,
     ) -> Result<(), Halt> {
         let (operation, request) = (head.operation, head.with_body(Body::Released(0), now));
         // Of the long requests, only a multiRead is served for the client or tenant of its first path.
         let classified = if operation.is_multi_read() { start } else { &[] };
-        match self.clear_request(id, operation, classified, Some(state), now) {
+        match self.clear_request(id, operation, classified, Some(&state), now) {
             Clearance::Wait => return Err(Halt::Wait),
             Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
             Clearance::Serve if operation.is_set_watches() => {
@@ -281,7 +278,13 @@ impl Frontend {
 
     /// Continues a streamed request. Returns the number of bytes consumed.
     #[cold]
-    fn take_pieces(&mut self, id: ConnId, rest: &[u8], state: &State, now: MonoTime) -> Result<usize, Halt> {
+    fn take_pieces(
+        &mut self,
+        id: ConnId,
+        rest: &[u8],
+        state: Drained<'_>,
+        now: MonoTime,
+    ) -> Result<usize, Halt> {
         let connection = &self.connections[id];
         if connection.decoder.is_restoring_watches() && !state.is_settled() {
             self.barriers.block(connection.token);
@@ -290,7 +293,7 @@ impl Frontend {
         let mut available = rest;
         while let Some(piece) = self.connections[id].decoder.next_piece(&mut available, now) {
             match piece {
-                Piece::Watch(list, path, since) => self.restore_watch(id, list, &path, since, state),
+                Piece::Watch(list, path, since) => self.restore_watch(id, list, &path, since, &state),
                 Piece::Complete(request) => self.accept(id, request, state, now),
                 // Some watches are already set, and clients ignore an error reply here. They do notice a closed connection.
                 Piece::Invalid => self.close(id, ConnectionEnd::BadFrame),
@@ -301,12 +304,18 @@ impl Frontend {
         }
         let connection = &self.connections[id];
         if connection.output.len() > connection.flow.counted_output() {
-            self.flush(id);
+            handle!(self, id).flush();
         }
         Some(rest.len() - available.len()).filter(|&taken| taken > 0).ok_or(Halt::Wait)
     }
 
-    fn refuse_at_limit(&mut self, id: ConnId, request: &ClientRequest<'_>, state: &State, now: MonoTime) {
+    fn refuse_at_limit(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        state: Drained<'_>,
+        now: MonoTime,
+    ) {
         self.count_received(id);
         self.count_refusal(id);
         self.refuse_on_arrival(id, request, LIMIT_REACHED, state, now);

@@ -17,12 +17,12 @@ use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Zxid};
 use ostler_wire::OpCode;
 
-use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::ErrorBody;
 use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::request_queue::{Entry, RequestQueue, Wait};
 use crate::frontend::request::{ClientRequest, Progress, RequestContext, Stop};
+use crate::frontend::{Drained, Frontend};
 use crate::{ConnId, ConnToken};
 
 /// The zxid in replies to unsupported operations.
@@ -69,7 +69,13 @@ impl Connection {
 impl Frontend {
     /// Serves or queues a request that has just arrived.
     #[inline]
-    pub(super) fn accept(&mut self, id: ConnId, request: ClientRequest<'_>, state: &State, now: MonoTime) {
+    pub(super) fn accept(
+        &mut self,
+        id: ConnId,
+        request: ClientRequest<'_>,
+        state: Drained<'_>,
+        now: MonoTime,
+    ) {
         let connection = &mut self.connections[id];
         debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
         connection.keeper.observe_request(request.operation);
@@ -100,7 +106,7 @@ impl Frontend {
         id: ConnId,
         request: &ClientRequest<'_>,
         error: ErrorCode,
-        state: &State,
+        state: Drained<'_>,
         now: MonoTime,
     ) {
         self.audit_refused(id, request, error);
@@ -114,11 +120,11 @@ impl Frontend {
 
     fn defer(&mut self, id: ConnId, request: ClientRequest<'_>) {
         let is_delayed = self.connections[id].refusals.is_delayed();
-        self.update_queue(id, |queue| queue.defer(request, is_delayed));
+        handle!(self, id).update_queue(|queue| queue.defer(request, is_delayed));
     }
 
     /// Serves a connection's deferred requests, up to the first that has to wait.
-    pub(in crate::frontend) fn run_deferred(&mut self, id: ConnId, state: &State, now: MonoTime) {
+    pub(in crate::frontend) fn run_deferred(&mut self, id: ConnId, state: Drained<'_>, now: MonoTime) {
         if self.close_if_lease_ended(id, now) {
             return;
         }
@@ -148,7 +154,7 @@ impl Frontend {
             if estimate.is_none() && needs_turn && self.wait_for_turn(id, now) {
                 return;
             }
-            let request = self.update_queue(id, RequestQueue::pop_deferred).expect("checked above");
+            let request = handle!(self, id).update_queue(RequestQueue::pop_deferred).expect("checked above");
             if let Some(estimate) = estimate {
                 self.pipeline_read(id, request, estimate);
             } else {
@@ -157,7 +163,7 @@ impl Frontend {
                 self.connections[id].refusals.end_retry();
             }
         }
-        self.close_if_stopped(id);
+        handle!(self, id).close_if_stopped();
         // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests or
         // is within its share.
         let connection = &self.connections[id];
@@ -178,7 +184,16 @@ impl Frontend {
             (_, Kind::Write) => self.submit_write(cx.id, &request, Some(cx.state), cx.now),
             (_, Kind::Close) => self.serve_close(cx, &request),
             _ => match self.admit_read(cx, &request) {
-                Ok(Some(pin)) => return self.serve_pinned(cx, request, &pin, ConnectionEnd::ReadTooLarge),
+                Ok(Some(pin)) => {
+                    return self.serve_pinned(
+                        cx.id,
+                        request,
+                        &pin,
+                        ConnectionEnd::ReadTooLarge,
+                        cx.state,
+                        cx.now,
+                    );
+                }
                 Ok(None) => self.serve_read(cx, &request),
                 Err(stop) => Err(stop),
             },
@@ -191,13 +206,16 @@ impl Frontend {
     /// Serves a read from an earlier state. If that is no longer kept, closes the connection with `end`.
     pub(in crate::frontend) fn serve_pinned(
         &mut self,
-        cx: &RequestContext<'_>,
+        id: ConnId,
         request: ClientRequest<'_>,
         pin: &Pin,
         end: ConnectionEnd,
+        state: &State,
+        now: MonoTime,
     ) {
-        let Some(view) = cx.state.view_at(pin) else { return self.close(cx.id, end) };
-        let cx = &RequestContext { view, pin: Some(pin), ..*cx };
+        let Some(cx) = &RequestContext::pinned(id, &request, state, pin, now) else {
+            return self.close(id, end);
+        };
         if let Err(stop) = self.serve_read(cx, &request) {
             self.hold(cx, request, stop);
         }
@@ -252,7 +270,7 @@ impl Frontend {
             Wait::OutputBudget => self.flow.wait_for_output_budget(token),
             _ => {}
         }
-        self.update_queue(id, |queue| queue.put_back(request, wait, is_delayed));
+        handle!(self, id).update_queue(|queue| queue.put_back(request, wait, is_delayed));
     }
 
     pub(in crate::frontend) fn add_barrier(&mut self, token: ConnToken) {

@@ -23,8 +23,7 @@ use crate::{ConnId, ConnToken};
 const MAX_SPARE_PUBLICATIONS: usize = 64;
 
 impl Frontend {
-    /// Handles everything in the inbox. `state` proves that the read lock is held. Afterwards every event up to the
-    /// state's zxid is in its connection's output.
+    /// Handles everything in the inbox. Afterwards every event up to the state's zxid is in its connection's output.
     #[inline(always)]
     pub(in crate::frontend) fn drain_inbox(&mut self, state: &State, now: MonoTime) {
         if self.inbox.is_waiting() {
@@ -154,7 +153,7 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) {
-        self.count_watch(id, path);
+        self.count_watch(id, path, state);
         let connections = self.connections.len();
         let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
         else {
@@ -174,7 +173,7 @@ impl Frontend {
         let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
         self.stats.record_frame(bytes, now);
         if self.flow.admit_event(connection, bytes, (&self.settings, connections)) {
-            self.flush(id);
+            handle!(self, id).flush();
         } else {
             // The client restores its watches when it reconnects.
             self.close(id, ConnectionEnd::NotReading);
@@ -240,14 +239,14 @@ impl Frontend {
         let may_resume = connection.flow.paused() == Some(Pause::Capacity)
             && self.flow.is_within_share(connection, 0, &self.settings);
         if may_resume || connection.due_read().is_some() {
-            self.make_runnable(id);
+            handle!(self, id).make_runnable();
         } else if !connection.queue().has_writes() {
             if !connection.queue().is_empty()
                 || matches!(connection.flow.paused(), Some(Pause::Capacity | Pause::LongRequest))
             {
-                self.make_runnable(id);
+                handle!(self, id).make_runnable();
             } else {
-                self.close_if_stopped(id);
+                handle!(self, id).close_if_stopped();
             }
         }
     }
@@ -327,6 +326,6 @@ impl Frontend {
         if op != OpCode::CreateSession {
             self.stats.record_frame(bytes, now);
         }
-        self.flush(id);
+        handle!(self, id).flush();
     }
 }

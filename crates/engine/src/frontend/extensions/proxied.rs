@@ -321,7 +321,7 @@ impl Frontend {
         let waiting =
             self.connections.iter().filter(|connection| connection.is_proxied() && is_waiting(connection));
         for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
-            self.flush(id);
+            handle!(self, id).flush();
         }
         // A progress notice ahead of a long reply would cover the watches of its read. This one has no effect.
         let empty = Notice::Unwatched { modes: WatchModes::default(), path: "".into() };
@@ -332,7 +332,7 @@ impl Frontend {
                 && !connection.output.has_unsent()
             {
                 empty.encode(connection.output.front());
-                self.flush(token.id);
+                handle!(self, token.id).flush();
             }
         }
     }
@@ -375,7 +375,7 @@ impl Frontend {
             self.proxies.has_unbound_tickets ^= true;
             for id in self.connection_ids() {
                 if self.send_ticket(id) {
-                    self.flush(id);
+                    handle!(self, id).flush();
                 }
             }
         }
@@ -417,6 +417,6 @@ impl Frontend {
         let start = connection.output.bytes().len();
         status.encode(connection.output.bytes());
         details.append_to(connection.output.bytes(), start);
-        self.flush(id);
+        handle!(self, id).flush();
     }
 }

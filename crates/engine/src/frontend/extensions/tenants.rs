@@ -301,7 +301,7 @@ impl Frontend {
         state: Option<&State>,
         now: MonoTime,
     ) -> Clearance {
-        if !self.refresh_tenancy(id, state.is_some()) {
+        if !self.refresh_tenancy(id, state) {
             return Clearance::Wait;
         }
         let path = first_path(operation.code(), body);
@@ -331,14 +331,14 @@ impl Frontend {
         if has_places { Clearance::Serve } else { Clearance::Refuse }
     }
 
-    /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the state's lock.
-    fn refresh_tenancy(&mut self, id: ConnId, has_lock: bool) -> bool {
+    /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the state.
+    fn refresh_tenancy(&mut self, id: ConnId, state: Option<&State>) -> bool {
         let (connection, TenantView { tenants, version, .. }) = (&mut self.connections[id], &self.tenants);
         let (tenancy, auth) = (connection.tenancy.get_or_insert_default(), &connection.auth);
         if tenancy.checked == (*version, auth.len()) {
             return true;
         }
-        if has_lock {
+        if let Some(state) = state {
             let has_new_identity =
                 std::mem::replace(&mut tenancy.checked, (*version, auth.len())).1 != auth.len();
             let own = tenants.of_client(auth, connection.peer.ip());
@@ -348,10 +348,10 @@ impl Frontend {
             let may_gain_access =
                 has_new_identity && tenancy.memberships.values().any(Membership::has_uncounted_watches);
             if !has_same_own || may_gain_access || tenancy.watched != self.watches.scanned_count(id) {
-                self.recount_watches_of(id);
+                self.recount_watches_of(id, state);
             }
         }
-        has_lock
+        state.is_some()
     }
 
     /// Counts a session for a tenant. Returns `false` if the tenant has too many.

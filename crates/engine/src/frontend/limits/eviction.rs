@@ -61,7 +61,7 @@ impl Frontend {
                 (_, None) => to_probe.push(connection.token.id),
             }
         }
-        to_probe.into_iter().for_each(|id| self.request_write(id));
+        to_probe.into_iter().for_each(|id| handle!(self, id).request_write());
         stalled.sort_by_key(|&(bytes, ..)| bytes);
         for (_, token, end) in stalled {
             if !self.is_wanted(resource, Some(token), now) {
@@ -71,7 +71,7 @@ impl Frontend {
             if end == ConnectionEnd::NotReading {
                 // If it was closing for another reason already, `close` has kept its output.
                 self.connections[token.id].output.discard();
-                self.flush(token.id);
+                handle!(self, token.id).flush();
             }
             self.resume_if_ready(now);
         }

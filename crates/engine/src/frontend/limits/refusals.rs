@@ -335,8 +335,7 @@ impl Frontend {
         // A read-only session has nothing in the log.
         let close = connection.deferred_close().filter(|_| connection.session.is_attached());
         if let Some(close) = close.map(|close| close.released(0)) {
-            let state = self.state.clone();
-            self.submit_close(id, &close, &state.read(), now);
+            self.with_state(|frontend, state| frontend.submit_close(id, &close, state, now));
         }
         self.connections[id].refusals.has_failed = true;
         self.close(id, ConnectionEnd::Throttled);

@@ -136,7 +136,7 @@ impl Frontend {
     fn pause_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
         let must_wait = self.wait_for_turn(id, now);
         if must_wait {
-            self.pause(id, Pause::Share);
+            handle!(self, id).pause(Pause::Share);
         }
         must_wait
     }
@@ -160,7 +160,7 @@ impl Frontend {
                 self.count_wait(token.id, waited, Millis::ZERO);
                 self.connections[token.id].continue_backlog(since, now);
                 self.connections[token.id].turn.grant();
-                self.make_runnable(token.id);
+                handle!(self, token.id).make_runnable();
                 self.resume(now);
                 if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id)
                     && flow.paused() != Some(Pause::Capacity)
@@ -182,7 +182,7 @@ impl Frontend {
         {
             if self.connections.is_open(ConnToken { id, serial }) {
                 self.retry_delayed(id, now);
-                self.make_runnable(id);
+                handle!(self, id).make_runnable();
                 self.resume(now);
             }
         }

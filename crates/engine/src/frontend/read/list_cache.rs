@@ -206,7 +206,7 @@ impl Frontend {
                 let (unsent, output) = (self.flow.unsent(), &mut self.connections[id].output);
                 if unsent < enough && unsent + output.unsent_len() <= self.settings.unsent_limit / 2 {
                     output.unshare();
-                    self.flush(id);
+                    handle!(self, id).flush();
                 }
             }
         }

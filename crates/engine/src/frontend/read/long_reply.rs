@@ -24,11 +24,11 @@ use ostler_wire::{ReplyWriter, first_path};
 
 use super::{Outline, Part, ReadCursor, Source, is_settled};
 use crate::ConnToken;
-use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::{ClientRequest, RequestContext};
+use crate::frontend::{Drained, Frontend};
 
 pub(in crate::frontend) use long_request::LongRequest;
 pub use long_request::ReadMemory;
@@ -138,9 +138,8 @@ impl Frontend {
         request: ClientRequest<'_>,
         outline: Outline,
     ) {
-        self.update_queue(cx.id, |queue| {
-            queue.begin_reply(request.released(request.held_bytes()), Wait::LongReply)
-        });
+        handle!(self, cx.id)
+            .update_queue(|queue| queue.begin_reply(request.released(request.held_bytes()), Wait::LongReply));
         let &Connection { token: connection, ref holder, ref output, .. } = &self.connections[cx.id];
         let request = ReadRequest { connection, request: request.into_owned(), outline };
         let Some(pin) = cx.pin else {
@@ -161,7 +160,7 @@ impl Frontend {
         }
         // The reply starts when the output is sent, which may now contain notices of its watches.
         if self.connections[cx.id].is_proxied() {
-            self.flush(cx.id);
+            handle!(self, cx.id).flush();
         }
     }
 
@@ -205,13 +204,9 @@ impl Frontend {
     }
 
     /// Starts the next queued reply if possible, and builds one part of one reply.
-    pub(in crate::frontend) fn advance_long_replies(&mut self, now: MonoTime) {
-        let state = self.state.clone();
-        let state = state.read();
-        // Events for changes that a reply shows must be in the output before it.
-        self.drain_inbox(&state, now);
+    pub(in crate::frontend) fn advance_long_replies(&mut self, state: Drained<'_>, now: MonoTime) {
         if self.can_start_long_reply() {
-            self.start_long_reply(&state, now);
+            self.start_long_reply(state, now);
         }
         let mut next = self.next_active().and_then(|next| self.long_replies.active.remove(next));
         while let Some(active) = next.filter(|active| self.connections.is_open(active.request.connection)) {
@@ -222,17 +217,16 @@ impl Frontend {
                 self.long_replies.active.extend(next.take());
             }
         }
-        self.run_ready(&state, now);
     }
 
-    fn start_long_reply(&mut self, state: &State, now: MonoTime) {
-        let is_settled = |it: &ReadRequest| is_settled(&it.request, self.settings.limits, state);
+    fn start_long_reply(&mut self, state: Drained<'_>, now: MonoTime) {
+        let is_settled = |it: &ReadRequest| is_settled(&it.request, self.settings.limits, &state);
         let Some(request) = self.long_replies.queued.pop_if(Size::Short, is_settled) else {
             self.long_replies.is_blocked = true;
             return;
         };
         if self.connections.is_open(request.connection) {
-            let reply = self.activate(request, state.pin(), Stage::buffering(), state, now);
+            let reply = self.activate(request, state.pin(), Stage::buffering(), &state, now);
             self.long_replies.active.push_back(reply);
         }
     }
@@ -247,8 +241,8 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) -> ActiveReply {
-        let (id, view) = (request.connection.id, state.view_at(&pin).expect("the pin is in use"));
-        let cx = RequestContext { view, ..RequestContext::new(id, &request.request, state, now) };
+        let id = request.connection.id;
+        let cx = RequestContext::pinned(id, &request.request, state, &pin, now).expect("the pin is in use");
         self.set_read_watches(&cx, &request.request, &request.outline);
         pin.set_limit(self.pinned_limit());
         self.connections[id].output.hold_back();
@@ -293,7 +287,7 @@ impl Frontend {
             Ok(Progress::More) => {
                 self.long_replies.active.push_back(active);
                 if is_sending {
-                    self.flush(id);
+                    handle!(self, id).flush();
                 }
                 return None;
             }
@@ -310,9 +304,11 @@ impl Frontend {
             }
         };
         connection.output.release();
-        self.update_queue(id, |queue| queue.end_reply(Wait::LongReply)).expect("the request is in its queue");
+        handle!(self, id)
+            .update_queue(|queue| queue.end_reply(Wait::LongReply))
+            .expect("the request is in its queue");
         self.answered_with(id, (operation.nearest(), bytes), xid, zxid, received, now);
-        self.make_runnable(id);
+        handle!(self, id).make_runnable();
         let next = active.following.pop_front()?;
         Some(ActiveReply { following: active.following, ..next })
     }
@@ -334,13 +330,13 @@ impl Frontend {
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
         let has_capacity = self.flow.unsent() <= settings.unsent_limit / 2;
         let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
-        let view = state.view_at(pin).ok_or(Failure::Limit(RESOURCES_EXHAUSTED))?;
+        let cx = RequestContext::pinned(connection.id, request, state, pin, now)
+            .ok_or(Failure::Limit(RESOURCES_EXHAUSTED))?;
         let may_share = self.connections[connection.id].can_share_output();
         let output = &mut self.connections[connection.id].output;
         if matches!(stage, Stage::Waiting) {
             *stage = Stage::buffering();
         }
-        let cx = RequestContext { view, ..RequestContext::new(connection.id, request, state, now) };
         let source = Source::new(&cx, settings, auth, request, outline.form);
         let (form, visits) = (outline.form, settings.children_at_once);
         // Most of a herd has queued behind the reader that recorded the names.
@@ -354,7 +350,7 @@ impl Frontend {
             return Ok(Progress::Done { bytes });
         }
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {
-            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(cx.xid, view.zxid(), bytes));
+            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(cx.xid, cx.view.zxid(), bytes));
             output.append_front(buffer);
         };
         match stage {

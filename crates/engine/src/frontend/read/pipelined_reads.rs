@@ -11,10 +11,10 @@ use ostler_types::WriteId;
 use ostler_types::time::MonoTime;
 
 use crate::ConnId;
-use crate::frontend::Frontend;
 use crate::frontend::connection::ConnectionEnd;
+use crate::frontend::request::ClientRequest;
 use crate::frontend::request::request_queue::{ReadEstimate, RequestQueue};
-use crate::frontend::request::{ClientRequest, RequestContext};
+use crate::frontend::{Drained, Frontend};
 
 impl Frontend {
     /// Queues a read behind the newest write in flight.
@@ -24,7 +24,7 @@ impl Frontend {
         read: ClientRequest<'_>,
         estimate: ReadEstimate,
     ) {
-        self.update_queue(id, |queue| queue.pipeline(read, estimate));
+        handle!(self, id).update_queue(|queue| queue.pipeline(read, estimate));
         if estimate.watching > 0 {
             self.watching_changed();
         }
@@ -50,26 +50,26 @@ impl Frontend {
 
     /// Serves the reads whose preceding writes are answered, if the current state will do. Otherwise they wait for the next
     /// write to be applied.
-    pub(in crate::frontend) fn serve_due_reads_early(&mut self, id: ConnId, state: &State, now: MonoTime) {
+    pub(in crate::frontend) fn serve_due_reads_early(
+        &mut self,
+        id: ConnId,
+        state: Drained<'_>,
+        now: MonoTime,
+    ) {
         let mut pin = None;
         while let Some(read) = self.connections[id].due_read()
             && state.is_settled()
             && self.can_reply_at_once(id)
             && !self.needs_barrier(id, read)
         {
-            self.serve_due_read(id, pin.get_or_insert_with(|| state.pin()), state, now);
+            self.serve_due_read(id, pin.get_or_insert_with(|| state.pin()), &state, now);
         }
     }
 
     fn serve_due_read(&mut self, id: ConnId, pin: &Pin, state: &State, now: MonoTime) {
         let may_watch = self.flow.has_watching_reads();
-        let read = self.update_queue(id, RequestQueue::pop_due_read).expect("a read is due");
-        self.serve_pinned(
-            &RequestContext::new(id, &read, state, now),
-            read,
-            pin,
-            ConnectionEnd::SnapshotInstalled,
-        );
+        let read = handle!(self, id).update_queue(RequestQueue::pop_due_read).expect("a read is due");
+        self.serve_pinned(id, read, pin, ConnectionEnd::SnapshotInstalled, state, now);
         if may_watch {
             self.watching_changed();
         }

@@ -15,10 +15,10 @@ use ostler_types::{ErrorCode, EventType, Perms, WatcherKind, Zxid};
 use ostler_wire::{SetWatches, WatchList, event};
 
 use crate::ConnId;
-use crate::frontend::Frontend;
 use crate::frontend::connection::Pause;
 use crate::frontend::request::Body;
 use crate::frontend::request::decoder::{Halt, Head};
+use crate::frontend::{Drained, Frontend};
 use ostler_watches::Modes;
 
 /// zxid of events found while serving setWatches: no single transaction caused them.
@@ -30,7 +30,7 @@ impl Frontend {
         &mut self,
         id: ConnId,
         head: Head,
-        state: &State,
+        state: Drained<'_>,
         now: MonoTime,
     ) -> Result<(), Halt> {
         if !self.connections[id].queue().is_empty() || self.connections[id].holds(head.operation) {
@@ -93,7 +93,7 @@ impl Frontend {
             WatchList::PersistentRecursive => Modes::RECURSIVE,
         };
         match missed {
-            None => self.watch(id, path, modes),
+            None => self.watch(id, path, modes, state),
             // The watch is used up, as in ZooKeeper 3.9.6. Any client can act as a proxy, so it gets the notice of a watch that was set.
             Some(_) if self.is_unreadable(id, path, state.view()) => {
                 self.connections[id].report_watched(path, modes)

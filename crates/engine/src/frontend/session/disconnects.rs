@@ -43,7 +43,7 @@ impl Frontend {
         let mut disconnects: Vec<(ConnToken, MonoTime)> = std::mem::take(&mut self.disconnects);
         disconnects.retain(|&(token, _)| self.connections.is_open(token));
         for &(ConnToken { id, .. }, deadline) in &disconnects {
-            self.stop_reading(id, ConnectionEnd::Rebalanced);
+            handle!(self, id).stop_reading(ConnectionEnd::Rebalanced);
             if now >= deadline {
                 self.close(id, ConnectionEnd::Rebalanced);
             }

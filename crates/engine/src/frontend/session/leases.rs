@@ -58,7 +58,7 @@ impl Frontend {
     pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
         match self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now) {
             Service::Wait if self.wants_read(id) => {
-                self.pause(id, Pause::Lease);
+                handle!(self, id).pause(Pause::Lease);
                 self.lease_checks.has_paused = true;
             }
             Service::Close(end) => self.close(id, end),
@@ -93,7 +93,7 @@ impl Frontend {
             let is_paused = self.connections[id].flow.paused() == Some(Pause::Lease);
             self.lease_checks.has_paused |= is_paused;
             match self.connections[id].session.service(Work::Input, &self.settings.lease, now) {
-                Service::Serve if is_paused => self.make_runnable(id),
+                Service::Serve if is_paused => handle!(self, id).make_runnable(),
                 Service::Close(end) => self.close(id, end),
                 Service::Serve | Service::Wait => {}
             }

@@ -120,8 +120,10 @@ fn the_first_secret_that_a_client_was_offered_is_taken_as_the_new_one() {
     let (mut frontend, _) = frontend();
     let hash = hash_secret(&[9; 16]);
     let (seen, server, secret) = (Generation(1), Slot(3), SecretChange::Offer(hash));
-    let state = parking_lot::RwLockReadGuard::rwlock(&frontend.state.try_read_recursive().unwrap());
-    state.write().apply(&Command::Attach { session: S, seen, timeout_ms: TIMEOUT_MS, server, secret }, None);
+    frontend
+        .state
+        .write()
+        .apply(&Command::Attach { session: S, seen, timeout_ms: TIMEOUT_MS, server, secret }, None);
     ask_session(&mut frontend, S, Zxid::ZERO);
     let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
     assert!(

@@ -55,7 +55,8 @@ fn with_session_at(feature_level: u32) -> (Frontend, Arc<Inbox>, ConnId) {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
     state.apply(&Command::Configure(Settings { feature_level, ..Settings::default() }), None);
-    frontend.state = Arc::new(Reader::new(Arc::new(state.into()), inbox.turnstile.clone()));
+    frontend.state =
+        crate::frontend::StateLock::new(Reader::new(Arc::new(state.into()), inbox.turnstile.clone()));
     frontend.resume(START);
     (frontend, inbox, id)
 }

@@ -9,7 +9,7 @@ use ostler_wire::keeper::{Dialect, NOT_HERE, Transport};
 
 use crate::ConnId;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
-use crate::frontend::{Frontend, MAX_PRE_SESSION_BYTES};
+use crate::frontend::{Drained, Frontend, MAX_PRE_SESSION_BYTES};
 
 impl Connection {
     /// Returns the protocol version for the handshake response.
@@ -64,19 +64,20 @@ impl Frontend {
         let Some(transport) = &mut self.connections[id].transport else { return };
         transport.push(bytes);
         let is_much = transport.kept() >= MAX_PRE_SESSION_BYTES;
-        self.record_heartbeat(id, now);
-        let state = self.state.clone();
-        let state = state.read();
-        self.drain_inbox(&state, now);
-        if !self.close_if_lease_ended(id, now) && is_much && !self.connections[id].session.is_established() {
-            self.pause(id, Pause::Session);
-        }
-        self.feed_translated(id, &state, now);
-        self.run_ready(&state, now);
+        self.record_heartbeat(id, None, now);
+        self.serve_locked(now, |frontend, state| {
+            if !frontend.close_if_lease_ended(id, now)
+                && is_much
+                && !frontend.connections[id].session.is_established()
+            {
+                handle!(frontend, id).pause(Pause::Session);
+            }
+            frontend.feed_translated(id, state, now);
+        });
     }
 
     /// Decodes and handles the transport's buffered input until the connection is paused.
-    pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: &State, now: MonoTime) {
+    pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: Drained<'_>, now: MonoTime) {
         while let Some(connection) = self.connections.get_mut(id)
             && connection.end.is_none()
             && connection.flow.paused().is_none()

@@ -43,7 +43,7 @@ impl Frontend {
         self.connections[id].output.bytes().extend_from_slice(response);
         // One connection cannot be used to guess passwords, or to keep this thread busy.
         if is_confirmed && !std::mem::replace(&mut self.connections[id].proxy.polls_status, true) {
-            self.flush(id);
+            handle!(self, id).flush();
         } else {
             self.close(id, ConnectionEnd::StatusAnswered);
         }

@@ -310,11 +310,12 @@ impl Frontend {
 
     /// Keeps the positions of idle connections within the history.
     pub(in crate::frontend::extensions) fn notify_idle_connections(&mut self, now: MonoTime) {
-        if !self.proxies.has_connections || !self.heartbeats.is_report_due(now) {
-            return;
+        if self.proxies.has_connections && self.heartbeats.is_report_due(now) {
+            self.with_state(|frontend, state| frontend.notify_if_due(state, now));
         }
-        let state = self.state.clone();
-        let state = state.read();
+    }
+
+    fn notify_if_due(&mut self, state: &State, now: MonoTime) {
         let ((at, appended), (interval, bytes)) = (self.proxies.last_notice, PERIODIC_NOTICE);
         let advance = state.history_appended().abs_diff(appended);
         if advance <= (state.history_limits().bytes / NOTICES_PER_HISTORY) as u64
@@ -323,15 +324,17 @@ impl Frontend {
             return;
         }
         self.proxies.last_notice = (now, state.history_appended());
-        self.drain_inbox(&state, now);
+        self.serve_from(state, now, |frontend, _| frontend.flush_idle());
+    }
+
+    fn flush_idle(&mut self) {
         let resumable = self.connections.iter().filter(|connection| connection.resumable.is_some());
         let resumable: Vec<_> = resumable.map(|connection| connection.token.id).collect();
         self.proxies.has_connections = !resumable.is_empty();
         for id in resumable {
             if self.watches.paths_of(id) > 0 && self.connections[id].output.len() == 0 {
-                self.flush(id);
+                handle!(self, id).flush();
             }
         }
-        self.run_ready(&state, now);
     }
 }

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, LogIndex, Stat};
+use ostler_types::{ErrorCode, LogIndex, Stat, Zxid};
 use ostler_wire::{OpCode, ReplyWriter};
 
 use crate::frontend::request::ClientRequest;
@@ -75,7 +75,7 @@ impl Frontend {
 
     /// Leaves the reply to the server. The connection's later requests wait behind this one.
     pub(in crate::frontend) fn delegate(&mut self, id: ConnId, request: &ClientRequest<'_>, effect: Effect) {
-        self.update_queue(id, |queue| queue.begin_reply(request.released(0), Wait::Snapshot));
+        handle!(self, id).update_queue(|queue| queue.begin_reply(request.released(0), Wait::Snapshot));
         self.effects.push(effect);
     }
 
@@ -86,16 +86,26 @@ impl Frontend {
         answer: Result<Vec<u8>, ErrorCode>,
         now: MonoTime,
     ) {
-        let (id, state) = (connection.id, self.state.clone());
-        let state = state.read();
-        self.drain_inbox(&state, now);
+        self.serve_locked(now, |frontend, state| {
+            frontend.finish_delegated(connection, answer, state.last_zxid(), now)
+        });
+    }
+
+    fn finish_delegated(
+        &mut self,
+        connection: ConnToken,
+        answer: Result<Vec<u8>, ErrorCode>,
+        zxid: Zxid,
+        now: MonoTime,
+    ) {
+        let id = connection.id;
         // The client may have disconnected in the meantime.
         if self.connections.is_open(connection)
             && !self.close_if_lease_ended(id, now)
             && let Some(ClientRequest { xid, .. }) =
-                self.update_queue(id, |queue| queue.end_reply(Wait::Snapshot))
+                handle!(self, id).update_queue(|queue| queue.end_reply(Wait::Snapshot))
         {
-            let (output, zxid) = (self.connections[id].output.bytes(), state.last_zxid());
+            let output = self.connections[id].output.bytes();
             let mut reply = ReplyWriter::begin(output, xid, zxid, answer.as_ref().err().copied());
             if let Ok(bytes) = &answer {
                 reply
@@ -104,9 +114,8 @@ impl Frontend {
             drop(reply);
             // The work of other threads does not count as latency.
             self.answered(id, OpCode::GetData, xid, zxid, now, now);
-            self.make_runnable(id);
+            handle!(self, id).make_runnable();
         }
-        self.run_ready(&state, now);
     }
 }
 

@@ -13,7 +13,6 @@ use super::{Tenancy, is_system_path};
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
-use crate::shared::turnstile::Reader;
 
 /// Number of watches that are counted anew in one step.
 const RECOUNT_STEP: usize = 4_096;
@@ -40,9 +39,9 @@ impl Tenancy {
     }
 }
 
-/// Whether a client would get the events of a watch at `path`. The callers hold the lock whenever they set a watch.
-fn may_watch(state: &Reader<State>, auth: &[AuthId], path: &str) -> bool {
-    state.try_read_recursive().is_none_or(|state| Rights { state: &state, auth }.permits(path, Perms::READ))
+/// Whether a client would get the events of a watch at `path`.
+fn may_watch(state: &State, auth: &[AuthId], path: &str) -> bool {
+    Rights { state, auth }.permits(path, Perms::READ)
 }
 
 /// Whether each watch belongs to the same tenant under both sets of definitions.
@@ -54,38 +53,37 @@ pub(super) fn have_same_scopes(one: &Tenants, other: &Tenants) -> bool {
 }
 
 impl Frontend {
-    /// Starts to count all watches anew, because they may belong to other tenants. The caller holds the state's lock.
+    /// Starts to count all watches anew, because they may belong to other tenants.
     #[cold]
-    pub(in crate::frontend) fn begin_watch_recount(&mut self) {
+    pub(in crate::frontend) fn begin_watch_recount(&mut self, state: &State) {
         self.watches.begin_rescan();
         for id in self.connection_ids() {
             self.connections[id].tenancy.iter_mut().for_each(|tenancy| tenancy.clear_watches());
             if self.watches.paths_of(id) > 0 {
-                self.refresh_tenancy(id, true);
+                self.refresh_tenancy(id, Some(state));
             }
         }
-        self.continue_watch_recount();
+        self.continue_watch_recount(state);
     }
 
-    /// The caller holds the state's lock.
-    pub(in crate::frontend) fn continue_watch_recount(&mut self) {
+    pub(in crate::frontend) fn continue_watch_recount(&mut self, state: &State) {
         let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
         self.watches.continue_rescan(scaled(RECOUNT_STEP), |id, path| {
             if let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) {
                 tenancy.watched += 1;
-                tenancy.add_watches((path, 1), tenants, || may_watch(&self.state, auth, path));
+                tenancy.add_watches((path, 1), tenants, || may_watch(state, auth, path));
             }
         });
     }
 
     /// Counts the watches of one connection anew.
-    pub(super) fn recount_watches_of(&mut self, id: ConnId) {
+    pub(super) fn recount_watches_of(&mut self, id: ConnId, state: &State) {
         let Connection { tenancy: Some(tenancy), auth, .. } = &mut self.connections[id] else { return };
         let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
         tenancy.clear_watches();
         tenancy.watched = self.watches.scanned_count(id);
         for path in self.watches.scanned_paths(id) {
-            tenancy.add_watches((&path, 1), tenants, || may_watch(&self.state, auth, &path));
+            tenancy.add_watches((&path, 1), tenants, || may_watch(state, auth, &path));
         }
     }
 
@@ -95,6 +93,7 @@ impl Frontend {
         id: ConnId,
         path: &str,
         new: &mut u64,
+        state: &State,
         now: MonoTime,
     ) -> bool {
         let connection = &self.connections[id];
@@ -107,7 +106,7 @@ impl Frontend {
             || connection.is_proxied() && connection.is_replaying()
             || self.watches.holds(id, path, WatcherKind::Any)
             || !tenancy.memberships.get(&tenant.name).is_some_and(Membership::counts_watches)
-                && !may_watch(&self.state, &connection.auth, path)
+                && !may_watch(state, &connection.auth, path)
         {
             return false;
         }
@@ -117,7 +116,7 @@ impl Frontend {
 
     /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
     #[inline]
-    pub(in crate::frontend) fn count_watch(&mut self, id: ConnId, path: &str) {
+    pub(in crate::frontend) fn count_watch(&mut self, id: ConnId, path: &str, state: &State) {
         let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) else {
             return;
         };
@@ -125,7 +124,7 @@ impl Frontend {
         let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
         if change != 0 {
             let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
-            tenancy.add_watches((path, change), tenants, || may_watch(&self.state, auth, path));
+            tenancy.add_watches((path, change), tenants, || may_watch(state, auth, path));
         }
     }
 }

@@ -120,7 +120,7 @@ impl Frontend {
             return Delay::None;
         }
         if now >= wait.until {
-            self.update_queue(id, |queue| queue.set_progress(wait.then));
+            handle!(self, id).update_queue(|queue| queue.set_progress(wait.then));
             return Delay::None;
         }
         if now >= wait.next_check {

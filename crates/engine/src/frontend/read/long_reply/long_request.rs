@@ -146,11 +146,7 @@ impl Frontend {
                 continue;
             }
             if self.settings.read_memory.has_capacity(bytes) {
-                let state = self.state.clone();
-                let state = state.read();
-                self.drain_inbox(&state, now);
-                self.resume_input(token.id, &state, now);
-                self.run_ready(&state, now);
+                self.serve_locked(now, |frontend, state| frontend.resume_input(token.id, state, now));
             } else if !self.long_replies.arriving.contains(&(token, bytes)) {
                 self.long_replies.arriving.push((token, bytes));
                 self.settings.read_memory.wanted_until.store((now + WANTED_MS).get(), Ordering::Relaxed);

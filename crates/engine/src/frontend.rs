@@ -81,6 +81,7 @@ use limits::ceiling::Ceilings;
 use limits::flow_control::{FlowControl, Ready};
 use lock::{Drained, StateLock};
 pub use read::long_reply::{CHILDREN_AT_ONCE, ReadMemory};
+use session::assessment::{Assessment, Assessor};
 pub use session::login::{LoginAnswer, LoginStep};
 pub use stats::histogram::{Histogram, HistogramSnapshot};
 pub use stats::namespaces::{Namespaces, Traffic};
@@ -236,12 +237,9 @@ pub struct Frontend {
     tenants: extensions::tenants::TenantView,
     barriers: Barriers,
     heartbeats: Heartbeats,
-    assessment: session::assessment::Assessment,
+    assessment: Assessment,
     read_only: session::read_only::ReadOnly,
-    /// Cleared when [`old_logins`](Self::old_logins) finds none.
-    may_have_old_logins: bool,
-    /// Time at which this frontend was created.
-    started_at: MonoTime,
+    old_logins: session::credentials::OldLogins,
     watches: WatchTable,
     watched_changes: dispatch::watched_changes::WatchedChanges,
     commands: CommandBuffer,
@@ -249,8 +247,7 @@ pub struct Frontend {
     ceilings: Ceilings,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
-    /// Connections that an operator wants closed, with the deadlines for their outstanding requests.
-    disconnects: Vec<(ConnToken, MonoTime)>,
+    disconnects: session::disconnects::Disconnects,
 
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
@@ -285,6 +282,7 @@ impl Frontend {
         Frontend {
             id,
             lists: read::list_cache::ListCache::new(&settings),
+            read_only: session::read_only::ReadOnly::new(settings.server, id, now),
             settings,
             state: StateLock::new(Reader::new(state, inbox.turnstile.clone())),
             watches: WatchTable::with_filter(inbox.filter.clone()),
@@ -297,17 +295,15 @@ impl Frontend {
             tenants: extensions::tenants::TenantView::default(),
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
-            assessment: session::assessment::Assessment::new(),
-            read_only: session::read_only::ReadOnly::default(),
-            may_have_old_logins: false,
-            started_at: now,
+            assessment: Assessment::new(),
+            old_logins: Default::default(),
             watched_changes: Default::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
             ceilings: Ceilings::default(),
             effects: Vec::new(),
             notified: Vec::new(),
-            disconnects: Vec::new(),
+            disconnects: Default::default(),
             installs: 0,
             lease_checks: session::leases::LeaseChecks::default(),
             long_replies: read::long_reply::LongReplies::default(),
@@ -356,31 +352,6 @@ impl Frontend {
         }
     }
 
-    /// Enforces timeouts and advances incremental work, such as long replies.
-    pub fn tick(&mut self, now: MonoTime) {
-        self.enforce_lease(now);
-        self.expire_read_only(now);
-        self.serve_turns(now);
-        self.wake_due(now);
-        self.evict_stalled(now);
-        if !self.watches.is_swept() {
-            self.watches.sweep();
-            self.watching_changed();
-        }
-        if self.has_long_reply_work() {
-            self.serve_locked(now, |frontend, state| frontend.advance_long_replies(state, now));
-        }
-        self.resume_long_requests(now);
-        self.tick_extensions(now);
-        self.advance_disconnects(now);
-        while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
-        {
-            let end = self.connections[id].end_unless_polling(ConnectionEnd::NoSession);
-            self.stats.sessionless_closed.add((end == ConnectionEnd::NoSession).into());
-            self.close(id, end);
-        }
-    }
-
     /// Takes the pending commands, handshakes, heartbeats and barrier for the core. All input that arrived before
     /// `heard_through` must have been read.
     pub fn take_requests(&mut self, heard_through: MonoTime, now: MonoTime) -> Option<FrontendRequests> {
@@ -398,7 +369,14 @@ impl Frontend {
             return None;
         }
         let touches = if report {
-            let mut waiting = self.assess_connections(now);
+            // After a stall, input that arrived meanwhile may still be unread.
+            let has_stalled = self.heartbeats.begin_report(now).is_some();
+            let assessor = Assessor::new(&self.heartbeats, &self.settings, now);
+            let mut waiting = if has_stalled {
+                Vec::new()
+            } else {
+                self.assessment.scan(&mut self.connections, assessor, &mut self.effects)
+            };
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
             self.report_load(now);
@@ -442,20 +420,6 @@ impl Frontend {
         self.heartbeats.check_invariants(&self.connections);
     }
 
-    /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
-    pub fn next_deadline(&self) -> MonoTime {
-        if !self.watches.is_swept()
-            || self.watches.is_rescanning()
-            || self.has_long_reply_work()
-            || self.history_budget.is_paused()
-            || self.shares.turns.has_waiting()
-        {
-            return MonoTime::ZERO;
-        }
-        let report = self.heartbeats.next_report().min(self.shares.next_wake_up());
-        self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
-    }
-
     /// Whether effects are pending.
     pub fn has_effects(&self) -> bool {
         !self.effects.is_empty()
@@ -472,6 +436,15 @@ impl Frontend {
         effects.clear();
         if self.effects.is_empty() {
             self.effects = effects;
+        }
+    }
+
+    /// Records the latencies of the replies since the last call. Call this before the output is flushed. Reads `clock` at most once.
+    pub fn record_latencies(&mut self, clock: impl FnOnce() -> MonoTime) {
+        if !self.untimed.is_empty() {
+            let now = clock();
+            self.untimed.record(&mut self.connections, &self.stats, now);
+            self.path_sampler.record_latencies(now);
         }
     }
 
@@ -502,7 +475,7 @@ impl Frontend {
 
     /// Whether the server should read from this connection now.
     pub fn wants_read(&self, id: ConnId) -> bool {
-        self.connections.get(id).is_some_and(|c| c.flow.paused().is_none() && c.end.is_none())
+        self.connections.get(id).is_some_and(Connection::wants_read)
     }
 
     /// Returns the maximum number of bytes that the server should read from this connection at once.
@@ -539,7 +512,8 @@ impl Frontend {
 
     fn forget(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) -> Option<ClosedConnection> {
         let end = self.connections.get(id)?.end_unless_polling(end);
-        self.assess_removed(id, end, now);
+        let assessor = Assessor::new(&self.heartbeats, &self.settings, now);
+        self.assessment.connection_removed(&self.connections[id], end, assessor);
         self.path_sampler.connection_closed(id);
         self.report_refused(id, now);
         self.shares.connection_removed(id);
@@ -600,6 +574,22 @@ impl Frontend {
         let mut ids = self.connections.possible_ids_from(first);
         let page = ids.by_ref().filter_map(|id| Some(self.connections.get(id)?.facts(now))).take(count);
         (page.collect(), ids.next())
+    }
+
+    /// Returns the time of the last contact if the connection is open and was found to be silent.
+    pub fn silent_since(&self, id: ConnId) -> Option<MonoTime> {
+        self.connections.get(id)?.silent_since()
+    }
+
+    /// Records whether the host of a silent connection answers, or `None` if the probes do not decide.
+    pub fn probed(&self, id: ConnId, host_answers: Option<bool>) {
+        if let Some(connection) = self.connections.get(id) {
+            self.settings.recorder.probed(
+                connection.session.id(),
+                connection.session.generation(),
+                host_answers,
+            );
+        }
     }
 
     /// Resets the counters of every connection (`crst`).

@@ -121,7 +121,7 @@ impl Connection {
             is_ostler_client: false,
             encoded_auth: EncodedAuth::new(&auth),
             auth,
-            login: Login::NotStarted,
+            login: Login::default(),
             flow: ConnectionFlow::default(),
             holder: Holder::default(),
             turn: Turn::default(),
@@ -146,6 +146,12 @@ impl Connection {
             end: None,
             stats: ConnectionStats::new(now),
         }
+    }
+
+    /// Whether the server should read from the socket.
+    #[inline]
+    pub(super) fn wants_read(&self) -> bool {
+        self.flow.paused().is_none() && self.end.is_none()
     }
 
     /// A transport encodes the bytes for each connection.

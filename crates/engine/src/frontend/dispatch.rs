@@ -2,9 +2,11 @@
 //!
 //! This folder may use all others, and none imports it. It hands each request to `read` or `write`.
 
+mod authentication;
 mod connect;
 mod first_frame;
 mod input;
 mod ordering;
 mod publication;
+mod timers;
 pub(super) mod watched_changes;

@@ -11,7 +11,7 @@ impl Frontend {
     /// The pattern lists every field, so that a new queue cannot be forgotten.
     pub fn leak_check(&self, now: MonoTime) -> Vec<(&'static str, usize)> {
         let Frontend {
-            may_have_old_logins: _,
+            old_logins: _,
             id: _,
             settings: _,
             state: _,
@@ -28,7 +28,6 @@ impl Frontend {
             assessment: _,
             // Read-only sessions end with their connections.
             read_only: _,
-            started_at: _,
             watches,
             watched_changes,
             commands,
@@ -67,7 +66,7 @@ impl Frontend {
             ("handshakes", handshakes.len()),
             ("effects", effects.len()),
             ("connections to be notified", notified.len()),
-            ("overdue disconnects", disconnects.iter().filter(|(_, deadline)| *deadline < now).count()),
+            ("overdue disconnects", disconnects.overdue(now)),
             ("long replies", long_replies.len()),
             (
                 "replays",

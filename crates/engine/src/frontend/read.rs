@@ -29,7 +29,7 @@ use super::limits::ceiling::may_refuse_watches;
 use super::limits::refusals::{ErrorBody, LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::request::request_queue::Wait;
 use super::request::{ClientRequest, Progress, RequestContext, Stop};
-use super::stats::incidents::LARGE_REPLY_BYTES;
+use super::stats::incidents::{self, LARGE_REPLY_BYTES};
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
 
@@ -290,7 +290,7 @@ impl Frontend {
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
         self.charge_visits(cx.id, cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
-            self.note_denied(cx.id, request, cursor.denied, cx.now);
+            incidents::denied(&self.connections[cx.id], &self.settings, request, cursor.denied, cx.now);
         }
         match result {
             Ok(false) => Attempt::Long { may_be_cached: cursor.may_be_cached() },
@@ -309,7 +309,7 @@ impl Frontend {
         if let Err(error) = result {
             self.connections[cx.id].reply_error(ErrorBody::None, cx.xid, cx.view.zxid(), error);
             if error == ErrorCode::NoAuth {
-                self.note_denied(cx.id, request, None, cx.now);
+                incidents::denied(&self.connections[cx.id], &self.settings, request, None, cx.now);
             }
         }
         let connection = &self.connections[cx.id];
@@ -321,7 +321,14 @@ impl Frontend {
     fn record_reply(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>, bytes: usize) {
         let op = request.operation.nearest();
         if bytes > LARGE_REPLY_BYTES {
-            self.note_large_reply(cx.id, op, first_path(op.code(), &request.body), bytes, cx.now);
+            incidents::large_reply(
+                &self.connections[cx.id],
+                &self.settings,
+                op,
+                first_path(op.code(), &request.body),
+                bytes,
+                cx.now,
+            );
         }
         self.answered_with(cx.id, (op, bytes), cx.xid, cx.view.zxid(), cx.received, cx.now);
     }

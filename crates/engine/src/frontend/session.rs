@@ -3,8 +3,8 @@
 //! This folder may use `request`, `connection`, `stats` and `limits`. It sets the phase, session and identities of a connection.
 
 pub(super) mod assessment;
-mod credentials;
-mod disconnects;
+pub(super) mod credentials;
+pub(super) mod disconnects;
 pub(super) mod handshake;
 pub(super) mod leases;
 pub(super) mod login;

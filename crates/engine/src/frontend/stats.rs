@@ -3,7 +3,7 @@
 //! This folder holds what the frontend measures and reports, including the audit log. It may use `request` and `connection`, and never
 //! decides what happens to a request.
 
-mod audit;
+pub(super) mod audit;
 pub(super) mod histogram;
 pub(super) mod incidents;
 pub(super) mod latency;

@@ -4,6 +4,7 @@
 mod flow_control;
 mod handshake;
 mod late_publications;
+mod login;
 mod ordering;
 mod read_only;
 mod reporting;

@@ -9,9 +9,8 @@ use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot, WriteId};
-use ostler_wire::Request;
+use ostler_wire::{OpCode, Request};
 
-use super::Frontend;
 use super::extensions::records::{RecordsWrite, is_record};
 use super::limits::flow_control::LARGE_REQUEST;
 use super::limits::growth::Cost;
@@ -20,6 +19,8 @@ use super::request::decoder::HEAD_BYTES;
 use super::request::request_queue::Wait;
 use super::request::write_request::{Step, WriteRequest};
 use super::request::{ClientRequest, RequestContext, Stop, require};
+use super::stats::{audit, incidents};
+use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
 use crate::codec::command::NumberedWrite;
 use crate::codec::operation::to_operation;
@@ -55,7 +56,7 @@ impl Frontend {
             action.push_urgent(&mut self.commands, require(state)?);
         }
         if request.body.len() > self.settings.max_frame / 2 {
-            self.note_large_write(id, request, now);
+            incidents::large_write(&self.connections[id], &self.settings, request, now);
         }
         let (start, write_id) = (self.commands.len(), self.assign_sequence(id));
         match action {
@@ -201,7 +202,7 @@ impl Frontend {
             }
             &mut WriteRequest::NullPath(error) => {
                 self.commands.push_command(&Command::Refused { id: write_id, error });
-                self.audit_refused(id, request, error);
+                audit::refused(connection, &self.settings, request, error);
             }
         }
     }
@@ -214,7 +215,9 @@ impl Frontend {
     ) -> Result<(), Stop> {
         let connection = &self.connections[cx.id];
         if connection.session.is_read_only() {
-            self.end_read_only(cx);
+            self.begin_reply(cx);
+            self.answered(cx.id, OpCode::CloseSession, cx.xid, cx.view.zxid(), cx.received, cx.now);
+            self.close(cx.id, ConnectionEnd::SessionEnded(EndCause::Closed));
         } else if connection.queue().has_pipelined() {
             // Replies that wait for the client to read its output would be lost when the connection closes.
             return Err(Stop::Wait(Wait::EarlierReplies));
@@ -231,7 +234,7 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) {
-        self.assess_xids(id);
+        self.connections[id].assess_xids(&self.settings.recorder);
         let (start, WriteId { session, generation, sequence }) =
             (self.commands.len(), self.assign_sequence(id));
         self.commands.push_command(&Command::EndSession {

@@ -30,9 +30,9 @@ pub(in crate::frontend) struct Activity {
     /// Set from a heartbeat until the next report.
     is_unreported: bool,
     /// The last finding that was passed to the flight recorder.
-    pub(in crate::frontend) finding: Finding,
+    finding: Finding,
     /// Set if that finding includes the close of the connection.
-    pub(in crate::frontend) is_final: bool,
+    is_final: bool,
     pub(in crate::frontend) has_recorded_watches: bool,
     has_high_xid: bool,
     /// The kind of client that the flight recorder knows.
@@ -93,6 +93,18 @@ impl Activity {
     /// Time of the handshake's response.
     pub(in crate::frontend) fn attached(&self) -> MonoTime {
         self.attached
+    }
+
+    pub(in crate::frontend) fn finding(&self) -> Finding {
+        self.finding
+    }
+
+    pub(in crate::frontend) fn is_final(&self) -> bool {
+        self.is_final
+    }
+
+    pub(in crate::frontend) fn set_finding(&mut self, finding: Finding, is_final: bool) {
+        (self.finding, self.is_final) = (finding, is_final);
     }
 
     /// Restarts the idle time when a read-only session is established.

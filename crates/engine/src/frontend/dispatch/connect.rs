@@ -12,6 +12,8 @@ use crate::frontend::Frontend;
 use crate::frontend::connection::ConnectionEnd;
 use crate::frontend::connection::session_state::Connecting;
 use crate::frontend::session::handshake::{self, Decision};
+use crate::frontend::session::login;
+use crate::frontend::stats::audit;
 use crate::replica::Handshake;
 use crate::{ConnId, ConnToken};
 
@@ -45,9 +47,9 @@ impl Frontend {
             self.settings.admission.sends_exact_errors() || connection.is_ostler_client;
         match handshake::screen(&request, &self.settings) {
             Some(Decision::Close(ConnectionEnd::LeaseOver))
-                if self.open_read_only(id, &request, state, now) =>
+                if self.read_only.open(connection, &request, &mut self.settings, state) =>
             {
-                return;
+                return self.answered(id, OpCode::CreateSession, Xid(0), state.last_zxid(), now, now);
             }
             Some(refusal) => return self.continue_handshake(id, request, refusal, state),
             None => self.lease_checks.cover(request.timeout_ms),
@@ -93,8 +95,9 @@ impl Frontend {
             }
             Decision::Fenced => self.refuse_fence(id, request.last_zxid_seen, state),
             Decision::LoginOverdue => {
-                self.audit_login(
-                    id,
+                audit::failed_login(
+                    &self.connections[id],
+                    &self.settings,
                     "the session has been resumed without the required login for a whole timeout",
                 );
                 self.close(id, ConnectionEnd::AuthFailed);
@@ -174,7 +177,7 @@ impl Frontend {
             if request.is_resume() { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
         if request.is_resume() && !self.settings.auth.required.is_empty() {
-            self.note_resume(id, state, now);
+            login::record_resume(&self.connections[id], &self.settings.auth, state, now);
         }
         self.connections.bind_session(id);
         let connection = &self.connections[id];

@@ -15,6 +15,8 @@ use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::{Body, ClientRequest};
+use crate::frontend::session::login;
+use crate::frontend::stats::audit;
 use crate::frontend::{Drained, Effect, Frontend};
 use crate::{ConnId, LargePacket};
 
@@ -93,7 +95,8 @@ impl Frontend {
         now: MonoTime,
     ) {
         if !input.rest().is_empty() {
-            self.require_lease(id, now);
+            let service = self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now);
+            self.lease_checks.enforce(handle!(self, id), service);
         }
         let connection = &mut self.connections[id];
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
@@ -186,7 +189,7 @@ impl Frontend {
             return self.take_pieces(id, rest, locked()?, now);
         }
         let frame = Frame::scan(rest, self.settings.max_frame, connection.keeper.is_recognised());
-        if !self.is_authenticated(id) && self.refuse_unauthenticated(id, rest, now) {
+        if !self.settings.auth.admits(&connection.auth) && self.refuse_unauthenticated(id, rest, now) {
             return Err(Halt::Wait);
         }
         match frame {
@@ -264,7 +267,14 @@ impl Frontend {
             }
             Clearance::Serve if operation.kind() == Kind::Auth => {
                 self.record_oversized(id, head, start, now);
-                self.refuse_oversized_login(id, head, now);
+                audit::failed_login(
+                    &self.connections[id],
+                    &self.settings,
+                    "the credentials exceed jute.maxbuffer",
+                );
+                // The Java and Node clients ignore any error but a failed login in such a reply.
+                let verdict = login::refusal(operation.nearest(), &self.settings.auth);
+                self.answer_authentication(id, operation.nearest(), head.xid, verdict, now);
                 return Err(Halt::Wait);
             }
             Clearance::Serve => {

@@ -22,6 +22,8 @@ use crate::frontend::limits::refusals::ErrorBody;
 use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::request_queue::{Entry, RequestQueue, Wait};
 use crate::frontend::request::{ClientRequest, Progress, RequestContext, Stop};
+use crate::frontend::session::login;
+use crate::frontend::stats::{audit, incidents};
 use crate::frontend::{Drained, Frontend};
 use crate::{ConnId, ConnToken};
 
@@ -83,7 +85,10 @@ impl Frontend {
             Kind::Ping if connection.answers_ping_at_once() => {
                 self.answer_ping(&RequestContext::new(id, &request, state, now))
             }
-            Kind::Auth => self.authenticate(id, &request, now),
+            Kind::Auth => {
+                let verdict = login::authenticate(connection, &mut self.settings, &request);
+                self.answer_authentication(id, request.operation.nearest(), request.xid, verdict, now);
+            }
             Kind::Unsupported => self.refuse_on_arrival(id, &request, ErrorCode::Unimplemented, state, now),
             _ if connection.lacks_quorum_for(request.operation) => {
                 self.refuse_on_arrival(id, &request, ErrorCode::NotReadOnly, state, now);
@@ -109,7 +114,7 @@ impl Frontend {
         state: Drained<'_>,
         now: MonoTime,
     ) {
-        self.audit_refused(id, request, error);
+        audit::refused(&self.connections[id], &self.settings, request, error);
         if self.connections[id].must_defer(request.operation, Kind::Refused) {
             self.charge_refusal(id, now);
             self.defer(id, request.refused(error));
@@ -125,7 +130,7 @@ impl Frontend {
 
     /// Serves a connection's deferred requests, up to the first that has to wait.
     pub(in crate::frontend) fn run_deferred(&mut self, id: ConnId, state: Drained<'_>, now: MonoTime) {
-        if self.close_if_lease_ended(id, now) {
+        if handle!(self, id).close_if_lease_ended(&self.settings.lease, now) {
             return;
         }
         self.serve_due_reads_early(id, state, now);
@@ -247,9 +252,9 @@ impl Frontend {
             Stop::Refuse(error) => {
                 let is_next = cx.pin.is_some() || !queue.has_writes();
                 self.count_shortage(id, &request, error);
-                self.audit_refused(id, &request, error);
+                audit::refused(&self.connections[id], &self.settings, &request, error);
                 if error == ErrorCode::NoAuth {
-                    self.note_denied(id, &request, None, cx.now);
+                    incidents::denied(&self.connections[id], &self.settings, &request, None, cx.now);
                 }
                 if is_next {
                     return self.answer_refused(cx, &request, error, cx.view.zxid());

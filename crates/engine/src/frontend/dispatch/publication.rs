@@ -8,6 +8,7 @@ use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use crate::codec::command::CommandBuffer;
 use crate::codec::reply::{encode_result, to_restore_result};
+use crate::disconnect::Disconnect;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::{ErrorBody, ErrorCodes, LIMIT_REACHED};
@@ -15,6 +16,7 @@ use crate::frontend::read::set_watches::CATCH_UP_ZXID;
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::request_queue::{RequestQueue, Wait};
+use crate::frontend::session::assessment::Assessor;
 use crate::frontend::session::handshake;
 use crate::shared::inbox::Published;
 use crate::{ConnId, ConnToken};
@@ -60,7 +62,15 @@ impl Frontend {
                     self.session_ready(connection.id, session, generation, zxid, state, now);
                 } else {
                     // The client has disconnected in the meantime. Its session waits for a reconnect.
-                    self.assess_interrupted(connection, (session, generation), timeout_ms, now);
+                    let assessor = Assessor::new(&self.heartbeats, &self.settings, now);
+                    self.assessment.response_lost(
+                        connection,
+                        &self.connections,
+                        session,
+                        generation,
+                        timeout_ms,
+                        assessor,
+                    );
                 }
             }
             Published::AttachRefused { connection, exists } => self.attach_refused(connection, exists),
@@ -89,7 +99,9 @@ impl Frontend {
             Published::StateReplaced => {
                 self.watched_changes = Default::default();
                 self.lists.invalidate();
-                self.close_read_only(ConnectionEnd::SnapshotInstalled);
+                for id in self.read_only.take_all(&self.connections) {
+                    self.close(id, ConnectionEnd::SnapshotInstalled);
+                }
             }
             Published::SessionMoved { session, generation } => {
                 if let Some(id) = self.connections.of_session(session)
@@ -108,7 +120,11 @@ impl Frontend {
                     self.count_wait(id, waited, Millis::ZERO);
                 }
             }
-            Published::Disconnect(disconnect) => self.disconnect(disconnect, now),
+            Published::Disconnect(Disconnect { session, client }) => {
+                if let Some(id) = self.connections.of_session(session) {
+                    self.disconnects.schedule(&self.connections[id], client, now);
+                }
+            }
             Published::SessionEnded { session, cause, zxid, closed_by } => {
                 self.end_session(session, cause, zxid, closed_by, now);
             }
@@ -135,7 +151,14 @@ impl Frontend {
         if !notified.is_empty() {
             self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
-            self.close_unless_notifiable(&notified, now);
+            if !self.settings.lease.holds_for_all(now) {
+                for &id in &notified {
+                    // The watches of a removed connection are swept later.
+                    if self.connections.get(id).is_some() {
+                        handle!(self, id).close_unless_notifiable(&self.settings.lease, now);
+                    }
+                }
+            }
             let acl = Some(&change.acl).filter(|acl| !acl.allows(Perms::READ, &[]));
             for id in notified.drain(..) {
                 self.send_event(id, (change.zxid, change.event, &change.path), acl, state, now);

@@ -24,7 +24,8 @@ use ostler_wire::proxy::{
 use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd};
-use crate::frontend::session::login::Login;
+use crate::frontend::session::login::{self, Login};
+use crate::frontend::stats::audit;
 use crate::peer::BOUND_TICKETS_VERSION;
 
 use replay::Replay;
@@ -237,14 +238,19 @@ impl Frontend {
         let mut grant = None;
         if !hello.ticket.is_empty() {
             grant = self.tickets(session).and_then(|tickets| tickets.verify(hello.ticket));
-            let identities = grant.as_ref().and_then(|grant| self.login_identities(&grant.user));
+            let identities =
+                grant.as_ref().and_then(|grant| login::identities_of(&grant.user, &self.settings.auth));
             if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
-                self.audit_login(id, "a proxy's login ticket is no longer valid");
+                audit::failed_login(
+                    &self.connections[id],
+                    &self.settings,
+                    "a proxy's login ticket is no longer valid",
+                );
                 return Err(ConnectionEnd::AuthFailed);
             }
             self.connections[id].login =
-                Login::Restored(grant.as_ref().map(|grant| grant.credential).unwrap_or_default());
-            self.may_have_old_logins = true;
+                Login::restored(grant.as_ref().map(|grant| grant.credential).unwrap_or_default());
+            self.old_logins.invalidate();
         }
         let connection = &mut self.connections[id];
         if hello.traits.is_keeper {
@@ -346,7 +352,7 @@ impl Frontend {
         if !connection.is_proxied() {
             return;
         }
-        let lifetime = if let Login::InProgress(exchange) = login { exchange.lifetime() } else { None };
+        let lifetime = login.lifetime();
         let grant =
             self.tickets(session.id()).map(|tickets| tickets.grant(user, login.credential(), lifetime));
         if let Some(resumable) = &mut self.connections[id].resumable {

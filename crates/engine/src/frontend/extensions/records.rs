@@ -21,6 +21,7 @@ use crate::frontend::request::operation::Operation;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::write_request::WriteRequest;
 use crate::frontend::request::{ClientRequest, RequestContext, Stop};
+use crate::frontend::stats::audit;
 use crate::frontend::{Admission, Effect, Frontend};
 use crate::replica::restore_subtree;
 
@@ -423,7 +424,7 @@ impl Frontend {
             Action::Kill(_) => {}
         }
         self.commands.push_write(&write, OpCode::Multi, &EMPTY_MULTI);
-        self.audit_kill(id, request);
+        audit::kill(&self.connections[id], &self.settings, request);
     }
 }
 

@@ -28,6 +28,7 @@ use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::{ClientRequest, RequestContext};
+use crate::frontend::stats::incidents;
 use crate::frontend::{Drained, Frontend};
 
 pub(in crate::frontend) use long_request::LongRequest;
@@ -260,7 +261,7 @@ impl Frontend {
         now: MonoTime,
     ) -> Option<ActiveReply> {
         let (id, zxid) = (active.request.connection.id, active.pin.zxid());
-        if self.close_if_lease_ended(id, now) {
+        if handle!(self, id).close_if_lease_ended(&self.settings.lease, now) {
             return None;
         }
         let ClientRequest { xid, operation, received, .. } = active.request.request;
@@ -274,12 +275,25 @@ impl Frontend {
                 (&progress, &active.stage)
         {
             let path = first_path(operation.code(), &active.request.request.body);
-            self.note_large_reply(id, operation.nearest(), path, *bytes, now);
+            incidents::large_reply(
+                &self.connections[id],
+                &self.settings,
+                operation.nearest(),
+                path,
+                *bytes,
+                now,
+            );
         }
         if let (Ok(Progress::Done { .. }), Some(_)) | (Err(Failure::Read(ErrorCode::NoAuth)), _) =
             (&progress, active.cursor.denied)
         {
-            self.note_denied(id, &active.request.request, active.cursor.denied, now);
+            incidents::denied(
+                &self.connections[id],
+                &self.settings,
+                &active.request.request,
+                active.cursor.denied,
+                now,
+            );
         }
         let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];

@@ -40,7 +40,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         let Some(id) = self.awaiting_connection(write) else { return };
-        if self.close_if_lease_ended(id, now) {
+        if handle!(self, id).close_if_lease_ended(&self.settings.lease, now) {
             return;
         }
         while self.connections[id].due_read().is_some() {

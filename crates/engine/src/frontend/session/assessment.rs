@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use ostler_recorder::{ClientKind, LAST_XIDS, STALL_MS};
+use ostler_recorder::{ClientKind, LAST_XIDS, Recorder, STALL_MS};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{Generation, SessionId};
+use ostler_types::{Generation, SessionId, WriteId};
 
-use crate::Finding;
+use crate::frontend::connection::connections::Connections;
+use crate::frontend::connection::heartbeats::Heartbeats;
 use crate::frontend::connection::{Connection, ConnectionEnd};
-use crate::frontend::{Effect, Frontend};
+use crate::frontend::{Effect, FrontendSettings};
 use crate::stalls::Stall;
-use crate::{ConnId, ConnToken};
+use crate::{ConnId, ConnToken, Finding, Lease};
 
 /// Input that is read within this time after a stall may have arrived during it.
 const BACKLOG_MS: Millis = Millis(1_000);
@@ -48,26 +49,25 @@ impl Assessment {
     pub(in crate::frontend) fn watch(&mut self, timeout_ms: u32, now: MonoTime) {
         self.next_scan = self.next_scan.min(now + Millis::from(timeout_ms) / 2);
     }
-}
 
-impl Frontend {
-    /// Records a stall, and assesses the connections if a heartbeat may be overdue. Call this before each report. Returns the overdue
-    /// connections that wait for this server.
-    pub(in crate::frontend) fn assess_connections(&mut self, now: MonoTime) -> Vec<ConnId> {
-        if self.heartbeats.begin_report(now).is_some() {
-            // Input that arrived meanwhile may still be unread.
-            return Vec::new();
+    /// Assesses the connections if a heartbeat may be overdue. Returns the overdue connections that wait for this server.
+    pub(in crate::frontend) fn scan(
+        &mut self,
+        connections: &mut Connections,
+        assessor: Assessor<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> Vec<ConnId> {
+        let (Assessor { recorder, now, .. }, mut waiting) = (assessor, Vec::new());
+        if now < self.next_scan {
+            return waiting;
         }
-        if now < self.assessment.next_scan {
-            return Vec::new();
-        }
-        let (mut next_scan, mut changed, mut waiting) = (MonoTime::MAX, Vec::new(), Vec::new());
-        for connection in self.connections.iter().filter(|c| c.session.is_attached()) {
-            let timeout = connection.session.timeout();
+        self.next_scan = MonoTime::MAX;
+        for connection in connections.iter_mut().filter(|it| it.session.is_attached()) {
+            let (timeout, is_closing) = (connection.session.timeout(), connection.end.is_some());
             let overdue_at = connection.activity.last_heard() + timeout / 2;
-            next_scan = next_scan.min(overdue_at.max(now + timeout / 8));
-            let is_healthy = overdue_at > now && connection.end.is_none();
-            if is_healthy || connection.activity.is_final {
+            self.next_scan = self.next_scan.min(overdue_at.max(now + timeout / 8));
+            let is_healthy = overdue_at > now && !is_closing;
+            if is_healthy || connection.activity.is_final() {
                 continue;
             }
             // A refused request may wait for ever.
@@ -75,103 +75,70 @@ impl Frontend {
                 waiting.push(connection.token.id);
             }
             // A closing connection stays until its client has read the remaining output.
-            let found = match connection.end {
-                Some(end) => self.assess_end(connection, end, now),
-                None => (self.assess_open(connection, now), Millis::ZERO),
+            let (finding, stalled) = match connection.end {
+                Some(end) => assessor.assess_end(connection, end),
+                None => (assessor.assess_open(connection), Millis::ZERO),
             };
-            if found.0 != connection.activity.finding || connection.end.is_some() {
-                changed.push((connection.token.id, found));
+            if finding == connection.activity.finding() && !is_closing {
+                continue;
             }
-        }
-        self.assessment.next_scan = next_scan;
-        for (id, (finding, stalled)) in changed {
-            let connection = &mut self.connections[id];
-            (connection.activity.finding, connection.activity.is_final) = (finding, connection.end.is_some());
+            connection.activity.set_finding(finding, is_closing);
             // A close that is no failure, as at the end of the session, leaves the earlier finding.
-            if finding != Finding::None || connection.end.is_none() {
-                self.settings.recorder.assessed(
-                    connection.session.id(),
-                    connection.session.generation(),
-                    finding,
-                    stalled,
-                );
+            if finding != Finding::None || !is_closing {
+                recorder.assessed(connection.session.id(), connection.session.generation(), finding, stalled);
             }
-            if self.silent_since(id).is_some() {
-                self.effects.push(Effect::Probe(id));
+            if connection.silent_since().is_some() {
+                effects.push(Effect::Probe(connection.token.id));
             }
         }
         waiting
     }
 
-    /// Returns the time of the last contact if the connection is open and was found to be silent.
-    pub fn silent_since(&self, id: ConnId) -> Option<MonoTime> {
-        let connection = self.connections.get(id).filter(|connection| connection.end.is_none())?;
-        (connection.activity.finding.is_silence() && !connection.waits_for_server())
-            .then(|| connection.activity.last_heard())
-    }
-
-    /// Records whether the host of a silent connection answers, or `None` if the probes do not decide.
-    pub fn probed(&self, id: ConnId, host_answers: Option<bool>) {
-        if let Some(connection) = self.connections.get(id) {
-            self.settings.recorder.probed(
-                connection.session.id(),
-                connection.session.generation(),
-                host_answers,
-            );
-        }
-    }
-
-    /// Records it if the client has nearly run out of xids.
-    pub(in crate::frontend) fn assess_xids(&self, id: ConnId) {
-        let connection = &self.connections[id];
-        if connection.own_xid().is_some_and(|xid| xid.0 > LAST_XIDS) {
-            self.settings.recorder.xids_exhausted(connection.session.id());
-        }
-    }
-
     /// Records the findings about a connection that is being removed.
-    pub(in crate::frontend) fn assess_removed(&mut self, id: ConnId, end: ConnectionEnd, now: MonoTime) {
-        if let Some(interrupted) = self.interrupted(&self.connections[id], end, now) {
-            self.assessment.interrupted.insert(self.connections[id].token.serial, interrupted);
-            if self.assessment.interrupted.len() > INTERRUPTED {
-                self.assessment.interrupted.pop_first();
+    pub(in crate::frontend) fn connection_removed(
+        &mut self,
+        connection: &Connection,
+        end: ConnectionEnd,
+        assessor: Assessor<'_>,
+    ) {
+        let Assessor { heartbeats, recorder, now, .. } = assessor;
+        if let Some(interrupted) = assessor.interrupted(connection, end) {
+            self.interrupted.insert(connection.token.serial, interrupted);
+            if self.interrupted.len() > INTERRUPTED {
+                self.interrupted.pop_first();
             }
         }
-        let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
         if connection.proxy.polls_status() {
             recorder.polling_ended(connection.peer, now);
         }
-        if !connection.session.is_attached() {
-            return;
-        }
-        self.assess_xids(id);
-        let (finding, stalled) = self.assess_end(connection, connection.end.unwrap_or(end), now);
+        let Some(WriteId { session, generation, .. }) = connection.session.newest_write() else { return };
+        connection.assess_xids(recorder);
+        let (finding, stalled) = assessor.assess_end(connection, connection.end.unwrap_or(end));
         if finding == Finding::Silent {
-            self.heartbeats.record_silence(connection, Some(connection.session.generation()), recorder, now);
+            heartbeats.record_silence(connection, Some(generation), recorder, now);
         }
-        if finding != Finding::None && !connection.activity.is_final {
-            recorder.assessed(connection.session.id(), connection.session.generation(), finding, stalled);
+        if finding != Finding::None && !connection.activity.is_final() {
+            recorder.assessed(session, generation, finding, stalled);
         }
     }
 
     /// Records the connection of a session whose client never received the response to its handshake.
-    pub(in crate::frontend) fn assess_interrupted(
+    pub(in crate::frontend) fn response_lost(
         &mut self,
         token: ConnToken,
-        (session, generation): (SessionId, Generation),
+        connections: &Connections,
+        session: SessionId,
+        generation: Generation,
         timeout_ms: u32,
-        now: MonoTime,
+        assessor: Assessor<'_>,
     ) {
-        let closing = self
-            .connections
-            .by_token(token)
-            .and_then(|connection| self.interrupted(connection, connection.end?, now));
+        let closing = connections.by_token(token).and_then(|it| assessor.interrupted(it, it.end?));
         let Some(Interrupted { peer, client, end, found: (finding, stalled) }) =
-            closing.or_else(|| self.assessment.interrupted.remove(&token.serial))
+            closing.or_else(|| self.interrupted.remove(&token.serial))
         else {
             return;
         };
-        let recorder = &self.settings.recorder;
+        let Assessor { recorder, now, .. } = assessor;
         recorder.connected(session, generation, peer, timeout_ms, &[], now);
         recorder.classified(session, generation, client);
         recorder.disconnected(session, generation, end, Millis::ZERO, now);
@@ -179,12 +146,47 @@ impl Frontend {
             recorder.assessed(session, generation, finding, stalled);
         }
     }
+}
 
-    fn interrupted(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> Option<Interrupted> {
+impl Connection {
+    /// Returns the time of the last contact if the connection is open and was found to be silent.
+    pub(in crate::frontend) fn silent_since(&self) -> Option<MonoTime> {
+        let is_silent =
+            self.end.is_none() && self.activity.finding().is_silence() && !self.waits_for_server();
+        is_silent.then(|| self.activity.last_heard())
+    }
+
+    /// Records it if the client has nearly run out of xids.
+    pub(in crate::frontend) fn assess_xids(&self, recorder: &Recorder) {
+        if self.own_xid().is_some_and(|xid| xid.0 > LAST_XIDS) {
+            recorder.xids_exhausted(self.session.id());
+        }
+    }
+}
+
+/// The facts about this server that bear on a finding.
+#[derive(Clone, Copy)]
+pub(in crate::frontend) struct Assessor<'a> {
+    heartbeats: &'a Heartbeats,
+    lease: &'a Lease,
+    recorder: &'a Recorder,
+    now: MonoTime,
+}
+
+impl<'a> Assessor<'a> {
+    pub(in crate::frontend) fn new(
+        heartbeats: &'a Heartbeats,
+        settings: &'a FrontendSettings,
+        now: MonoTime,
+    ) -> Self {
+        Assessor { heartbeats, lease: &settings.lease, recorder: &settings.recorder, now }
+    }
+
+    fn interrupted(&self, connection: &Connection, end: ConnectionEnd) -> Option<Interrupted> {
         let connecting = connection.session.submitted()?;
         let end = connection.end.unwrap_or(end);
-        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, now) {
-            (Finding::Gone, _) if now.since(connecting.received) > STALL_MS => {
+        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms) {
+            (Finding::Gone, _) if self.now.since(connecting.received) > STALL_MS => {
                 (Finding::SlowHandshake, Millis::ZERO)
             }
             found => found,
@@ -192,63 +194,53 @@ impl Frontend {
         Some(Interrupted { peer: connection.peer, client: connection.client_kind(), end, found })
     }
 
-    fn assess_open(&self, connection: &Connection, now: MonoTime) -> Finding {
+    fn assess_open(&self, connection: &Connection) -> Finding {
         let patience = connection.session.timeout() / 2;
-        let is_overdue = |since: MonoTime| now.since(since) >= patience + self.stalled_since(since, now);
+        let is_overdue = |since: MonoTime| self.now.since(since) >= patience + self.stalled_since(since);
         match connection.flow.paused() {
             None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
             Some(_) if connection.output.blocked_since().is_some_and(is_overdue) => Finding::NotReading,
             // The socket of a paused connection is not read, so nothing new is known.
-            Some(_) => connection.activity.finding,
+            Some(_) => connection.activity.finding(),
             None => Finding::None,
         }
     }
 
     /// Returns the finding for a closed connection, and the duration of the stall if that is the finding. An earlier finding
     /// takes precedence, because the close was not the first failure.
-    fn assess_end(&self, connection: &Connection, end: ConnectionEnd, now: MonoTime) -> (Finding, Millis) {
+    fn assess_end(&self, connection: &Connection, end: ConnectionEnd) -> (Finding, Millis) {
         if self.finding_of(end) == Finding::None {
             return (Finding::None, Millis::ZERO);
         }
         // Nothing is read from a closing connection, so its silence since then means nothing.
         let earlier = if connection.end.is_some() {
-            connection.activity.finding
+            connection.activity.finding()
         } else {
-            self.assess_open(connection, now)
+            self.assess_open(connection)
         };
         match earlier {
             Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed => {
                 (Finding::Overloaded, Millis::ZERO)
             }
-            Finding::None => self.first_failure(
-                end,
-                connection.activity.last_heard(),
-                connection.session.timeout_ms(),
-                now,
-            ),
+            Finding::None => {
+                self.first_failure(end, connection.activity.last_heard(), connection.session.timeout_ms())
+            }
             _ => (earlier, Millis::ZERO),
         }
     }
 
     /// Returns the finding for a connection that worked until it closed, and was last heard at `heard`.
-    fn first_failure(
-        &self,
-        end: ConnectionEnd,
-        heard: MonoTime,
-        timeout_ms: u32,
-        now: MonoTime,
-    ) -> (Finding, Millis) {
+    fn first_failure(&self, end: ConnectionEnd, heard: MonoTime, timeout_ms: u32) -> (Finding, Millis) {
         // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
         let third = Millis::from(timeout_ms) / 3;
-        let is_recent = |stall: &Stall| stall.ended + third > now && stall.ended + BACKLOG_MS > heard;
-        let stalled: Millis = self.heartbeats.stalls(now).filter(is_recent).map(Stall::length).sum();
-        let has_lost_lease =
-            end == ConnectionEnd::LeaseOver && stalled >= self.settings.lease.length(timeout_ms) / 2;
+        let is_recent = |stall: &Stall| stall.ended + third > self.now && stall.ended + BACKLOG_MS > heard;
+        let stalled: Millis = self.heartbeats.stalls(self.now).filter(is_recent).map(Stall::length).sum();
+        let has_lost_lease = end == ConnectionEnd::LeaseOver && stalled >= self.lease.length(timeout_ms) / 2;
         match self.finding_of(end) {
             Finding::Gone | Finding::Silent if stalled >= third => (Finding::Stalled, stalled),
             Finding::CutOff if has_lost_lease && stalled > Millis::ZERO => (Finding::Stalled, stalled),
             // The client was evicted for stopping in the middle of a request.
-            Finding::Overloaded if end == ConnectionEnd::Throttled && now.since(heard) >= BACKLOG_MS => {
+            Finding::Overloaded if end == ConnectionEnd::Throttled && self.now.since(heard) >= BACKLOG_MS => {
                 (Finding::ClientError, Millis::ZERO)
             }
             finding => (finding, Millis::ZERO),
@@ -262,8 +254,8 @@ impl Frontend {
             BadFrame | ClientAhead | AuthFailed | Revoked | NotReading | ReadTooLarge => Finding::ClientError,
             TimedOut => Finding::Silent,
             Throttled => Finding::Overloaded,
-            LeaseOver if self.settings.lease.is_drained() => Finding::Rebalanced,
-            LeaseOver if self.settings.lease.is_draining() => Finding::Overloaded,
+            LeaseOver if self.lease.is_drained() => Finding::Rebalanced,
+            LeaseOver if self.lease.is_draining() => Finding::Overloaded,
             LeaseOver | SnapshotInstalled => Finding::CutOff,
             Shutdown => Finding::Stopped,
             Rebalanced => Finding::Rebalanced,
@@ -273,7 +265,7 @@ impl Frontend {
         }
     }
 
-    fn stalled_since(&self, since: MonoTime, now: MonoTime) -> Millis {
-        self.heartbeats.stalls(now).map(|stall| stall.after(since)).sum()
+    fn stalled_since(&self, since: MonoTime) -> Millis {
+        self.heartbeats.stalls(self.now).map(|stall| stall.after(since)).sum()
     }
 }

@@ -5,9 +5,8 @@ use ostler_recorder::ClientKind;
 use ostler_types::time::MonoTime;
 
 use crate::ConnToken;
-use crate::disconnect::Disconnect;
-use crate::frontend::Frontend;
-use crate::frontend::connection::{Connection, ConnectionEnd};
+use crate::frontend::connection::Connection;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::limits::refusals::ErrorCodes;
 
 impl Connection {
@@ -20,34 +19,34 @@ impl Connection {
     }
 }
 
-impl Frontend {
-    /// Schedules the close. Reading stops only in the next tick, because the caller may hold input of that connection.
-    pub(in crate::frontend) fn disconnect(
+/// The connections that are to be closed, with the deadlines for their outstanding requests.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct Disconnects(Vec<(ConnToken, MonoTime)>);
+
+impl Disconnects {
+    /// Schedules the close if the client is still of this kind. Reading stops only in the next tick, because the caller may hold input
+    /// of that connection.
+    pub(in crate::frontend) fn schedule(
         &mut self,
-        Disconnect { session, client }: Disconnect,
+        connection: &Connection,
+        client: ClientKind,
         now: MonoTime,
     ) {
-        let Some(id) = self.connections.of_session(session) else { return };
-        let connection = &self.connections[id];
         if connection.client_kind() == client {
             // Pings are not answered meanwhile, and clients give up after two thirds of their timeout without a reply.
-            self.disconnects.push((connection.token, now + connection.session.timeout() / 3));
+            self.0.push((connection.token, now + connection.session.timeout() / 3));
         }
     }
 
-    /// Stops reading the scheduled connections, and closes those whose requests are still unanswered at their deadline.
-    pub(in crate::frontend) fn advance_disconnects(&mut self, now: MonoTime) {
-        if self.disconnects.is_empty() {
-            return;
-        }
-        let mut disconnects: Vec<(ConnToken, MonoTime)> = std::mem::take(&mut self.disconnects);
-        disconnects.retain(|&(token, _)| self.connections.is_open(token));
-        for &(ConnToken { id, .. }, deadline) in &disconnects {
-            handle!(self, id).stop_reading(ConnectionEnd::Rebalanced);
-            if now >= deadline {
-                self.close(id, ConnectionEnd::Rebalanced);
-            }
-        }
-        self.disconnects = disconnects;
+    /// Returns the scheduled connections that are still open, with their deadlines.
+    #[inline]
+    pub(in crate::frontend) fn open(&mut self, connections: &Connections) -> &[(ConnToken, MonoTime)] {
+        self.0.retain(|&(token, _)| connections.is_open(token));
+        &self.0
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(in crate::frontend) fn overdue(&self, now: MonoTime) -> usize {
+        self.0.iter().filter(|(_, deadline)| *deadline < now).count()
     }
 }

@@ -1,19 +1,20 @@
-//! Applies the [rule for serving a connection](crate::frontend::connection::session_state) to input, and to idle connections.
+//! Applies the [rule for serving a connection](crate::frontend::connection::session_state): pauses, resumes and closes connections.
 
 use ostler_types::time::{Millis, MonoTime};
 
-use crate::ConnId;
-use crate::frontend::Frontend;
+use crate::Lease;
 use crate::frontend::connection::Pause;
 use crate::frontend::connection::session_state::{Service, Work};
+use crate::frontend::limits::handle::ConnectionMut;
 
 /// Interval between checks of all connections while some leases may have expired.
 const CHECK_INTERVAL_MS: Millis = Millis(10);
 
+/// Schedules the checks of all connections, which find the idle ones whose lease has ended and the paused ones whose lease was renewed.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct LeaseChecks {
     next: MonoTime,
-    /// Whether a connection may be paused for [`Pause::Lease`].
+    /// Set if a connection is paused for [`Pause::Lease`].
     has_paused: bool,
     /// At most the shortest timeout of a connection. `None` if no connection needs a lease.
     shortest_timeout_ms: Option<u32>,
@@ -24,80 +25,69 @@ impl LeaseChecks {
     pub(in crate::frontend) fn cover(&mut self, timeout_ms: u32) {
         self.shortest_timeout_ms = Some(timeout_ms.min(self.shortest_timeout_ms.unwrap_or(u32::MAX)));
     }
-}
 
-impl Frontend {
-    /// Closes a connection that may get no more replies. Returns whether it did.
-    pub(in crate::frontend) fn close_if_lease_ended(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let service = self.connections[id].session.service(Work::Reply, &self.settings.lease, now);
-        if let Service::Close(end) = service {
-            self.close(id, end);
-        }
-        matches!(service, Service::Close(_))
-    }
-
-    /// Closes those of these connections that may get no event. Their clients restore their watches when they reconnect.
+    /// Pauses or closes a connection that has input, unless it is served.
     #[inline]
-    pub(in crate::frontend) fn close_unless_notifiable(&mut self, ids: &[ConnId], now: MonoTime) {
-        if self.settings.lease.holds_for_all(now) {
-            return;
-        }
-        for &id in ids {
-            if let Some(connection) = self.connections.get_mut(id)
-                && let Service::Close(end) =
-                    connection.session.service(Work::Event, &self.settings.lease, now)
-            {
-                connection.cancel_progress();
-                self.close(id, end);
+    pub(in crate::frontend) fn enforce(&mut self, connection: &mut ConnectionMut<'_>, service: Service) {
+        match service {
+            Service::Wait if connection.wants_read() => {
+                connection.pause(Pause::Lease);
+                self.has_paused = true;
             }
-        }
-    }
-
-    /// Pauses or closes a connection that has input, unless its requests may be taken.
-    #[inline(always)]
-    pub(in crate::frontend) fn require_lease(&mut self, id: ConnId, now: MonoTime) {
-        match self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now) {
-            Service::Wait if self.wants_read(id) => {
-                handle!(self, id).pause(Pause::Lease);
-                self.lease_checks.has_paused = true;
-            }
-            Service::Close(end) => self.close(id, end),
+            Service::Close(end) => connection.close(end),
             Service::Serve | Service::Wait => {}
         }
     }
 
-    /// Closes connections whose lease has ended, and resumes those whose lease was renewed. Call this after reading all
-    /// available input, so that it counts as heartbeats.
+    /// Returns whether every connection must be [checked](Self::check) now. The contact also ages on an overloaded server, which
+    /// needless checks would slow further.
     #[inline]
-    pub(in crate::frontend) fn enforce_lease(&mut self, now: MonoTime) {
-        if self.lease_checks.has_paused || !self.settings.lease.holds_for_all(now) {
-            self.check_leases(now);
+    pub(in crate::frontend) fn begin(&mut self, lease: &Lease, now: MonoTime) -> bool {
+        // A handshake's lease ends before that of a session with the same timeout.
+        let are_valid = || {
+            lease.holds_for_all(now)
+                || self.shortest_timeout_ms.is_none_or(|timeout_ms| lease.admits(timeout_ms, now))
+        };
+        let is_due = (self.has_paused || !are_valid()) && now >= self.next;
+        if is_due {
+            *self = LeaseChecks { next: now + CHECK_INTERVAL_MS, ..LeaseChecks::default() };
         }
+        is_due
     }
 
-    /// The contact also ages on an overloaded server, which needless scans would slow further.
-    #[cold]
-    fn check_leases(&mut self, now: MonoTime) {
-        let LeaseChecks { next, has_paused, shortest_timeout_ms } = self.lease_checks;
-        // A handshake's lease ends before that of a session with the same timeout.
-        let are_valid =
-            shortest_timeout_ms.is_none_or(|timeout_ms| self.settings.lease.admits(timeout_ms, now));
-        if (are_valid && !has_paused) || now < next {
-            return;
+    pub(in crate::frontend) fn check(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        lease: &Lease,
+        now: MonoTime,
+    ) {
+        if let Some(timeout_ms) = connection.session.leased_timeout_ms() {
+            self.cover(timeout_ms);
         }
-        self.lease_checks = LeaseChecks { next: now + CHECK_INTERVAL_MS, ..LeaseChecks::default() };
-        for id in self.connection_ids() {
-            if let Some(timeout_ms) = self.connections[id].session.leased_timeout_ms() {
-                self.lease_checks.cover(timeout_ms);
-            }
-            let is_paused = self.connections[id].flow.paused() == Some(Pause::Lease);
-            self.lease_checks.has_paused |= is_paused;
-            match self.connections[id].session.service(Work::Input, &self.settings.lease, now) {
-                Service::Serve if is_paused => handle!(self, id).make_runnable(),
-                Service::Close(end) => self.close(id, end),
-                Service::Serve | Service::Wait => {}
-            }
+        let is_paused = connection.flow.paused() == Some(Pause::Lease);
+        self.has_paused |= is_paused;
+        match connection.session.service(Work::Input, lease, now) {
+            Service::Serve if is_paused => connection.make_runnable(),
+            Service::Close(end) => connection.close(end),
+            Service::Serve | Service::Wait => {}
         }
-        self.resume_if_ready(now);
+    }
+}
+
+impl ConnectionMut<'_> {
+    /// Closes the connection if it may get no more replies. Returns whether it did.
+    #[inline]
+    pub(in crate::frontend) fn close_if_lease_ended(&mut self, lease: &Lease, now: MonoTime) -> bool {
+        let Service::Close(end) = self.session.service(Work::Reply, lease, now) else { return false };
+        self.close(end);
+        true
+    }
+
+    /// Closes the connection if it may get no event. Its client restores its watches when it reconnects.
+    pub(in crate::frontend) fn close_unless_notifiable(&mut self, lease: &Lease, now: MonoTime) {
+        if let Service::Close(end) = self.session.service(Work::Event, lease, now) {
+            self.cancel_progress();
+            self.close(end);
+        }
     }
 }

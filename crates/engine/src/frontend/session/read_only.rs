@@ -8,25 +8,29 @@
 
 use ostler_tree::{EndCause, State};
 use ostler_types::time::MonoTime;
-use ostler_types::{SessionId, Xid};
-use ostler_wire::{ConnectResponse, OpCode, ReplyWriter};
+use ostler_types::{ServerId, SessionId};
+use ostler_wire::{ConnectResponse, OpCode};
 
 use super::handshake::is_secret_of;
-use crate::frontend::Frontend;
+use crate::frontend::FrontendSettings;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::connection::session_state::Connecting;
 use crate::frontend::connection::{Connection, ConnectionEnd};
-use crate::frontend::request::RequestContext;
 use crate::frontend::request::operation::{Kind, Operation};
-use crate::{ConnId, ConnToken};
+use crate::{ConnId, ConnToken, FrontendId, Lease};
 
 /// This bit marks the ids of read-only sessions. Other ids have a server's slot, from 1, in the top byte.
 const RESERVED_BIT: i64 = 1 << 55;
 
-/// The read-only sessions of a frontend.
-#[derive(Debug, Default)]
+/// The read-only sessions of a frontend. Every read-only connection that is still open is in `connections`.
+#[derive(Debug)]
 pub(in crate::frontend) struct ReadOnly {
     connections: Vec<ConnToken>,
+    /// The bits that the ids of this frontend's sessions have in common.
+    id_prefix: i64,
     opened: u32,
+    /// Time at which the frontend was created.
+    started_at: MonoTime,
 }
 
 /// Whether the id belongs to a read-only session of any server.
@@ -47,47 +51,43 @@ impl Connection {
     }
 }
 
-impl Frontend {
-    /// Whether clients are given read-only sessions now.
-    fn is_read_only(&self, state: &State, now: MonoTime) -> bool {
-        self.settings.read_only_mode
-            && state.applied_index().0 > 0
-            && self.settings.lease.is_cut_off(self.started_at, now)
+impl ReadOnly {
+    pub(in crate::frontend) fn new(server: ServerId, frontend: FrontendId, now: MonoTime) -> ReadOnly {
+        let id_prefix = RESERVED_BIT | ((server.get() & 0xff) << 47) | (i64::from(frontend.0 & 0x7fff) << 32);
+        ReadOnly { connections: Vec::new(), id_prefix, opened: 0, started_at: now }
     }
 
-    /// Opens a read-only session if the client allows that. Returns whether it was opened.
-    pub(in crate::frontend) fn open_read_only(
+    /// Opens a read-only session and appends the response, if both the client and this server allow that. Returns whether it did.
+    pub(in crate::frontend) fn open(
         &mut self,
-        id: ConnId,
+        connection: &mut Connection,
         request: &Connecting,
+        settings: &mut FrontendSettings,
         state: &State,
-        now: MonoTime,
     ) -> bool {
-        let connection = &self.connections[id];
         let is_wanted = request.read_only == Some(true)
             && !connection.is_linearizable
             // Keeper's client always allows it, and its first write would end the session.
             && connection.transport.is_none()
             && request.last_zxid_seen <= state.last_zxid();
-        if !is_wanted || !self.is_read_only(state, now) {
-            return false;
-        }
-        let (session, secret) = if request.session == SessionId::NONE {
-            (self.new_read_only_id(), (self.settings.generate_secret)())
-        } else {
-            // Another server may have a newer session or secret than this one.
-            let Some(secret) = request.secret else {
-                return false;
-            };
-            // Curator and kazoo would keep their locks although the quorum expires the session.
-            if !self.connections[id].is_ostler_client || !is_secret_of(request.session, &secret, state) {
-                return false;
+        let is_offered = settings.read_only_mode
+            && state.applied_index().0 > 0
+            && settings.lease.is_cut_off(self.started_at, request.received);
+        let (session, secret) = match request.secret {
+            _ if !is_wanted || !is_offered => return false,
+            _ if !request.is_resume() => {
+                self.opened = self.opened.wrapping_add(1);
+                (SessionId(self.id_prefix | i64::from(self.opened)), (settings.generate_secret)())
             }
-            (request.session, secret)
+            // Curator and kazoo would keep their locks although the quorum expires the session.
+            Some(secret) if connection.is_ostler_client && is_secret_of(request.session, &secret, state) => {
+                (request.session, secret)
+            }
+            // Another server may have a newer session or secret than this one.
+            _ => return false,
         };
-        let connection = &mut self.connections[id];
         connection.session.open_read_only(session, request.timeout_ms);
-        connection.activity.restart(now);
+        connection.activity.restart(request.received);
         ConnectResponse {
             protocol_version: 0,
             timeout_ms: request.timeout_ms as i32,
@@ -96,64 +96,42 @@ impl Frontend {
             read_only: Some(true),
         }
         .encode(connection.output.bytes());
-        self.read_only.connections.push(connection.token);
-        self.answered(id, OpCode::CreateSession, Xid(0), state.last_zxid(), now, now);
+        self.connections.push(connection.token);
         true
     }
 
-    fn new_read_only_id(&mut self) -> SessionId {
-        self.read_only.opened = self.read_only.opened.wrapping_add(1);
-        SessionId(
-            RESERVED_BIT
-                | ((self.settings.server.get() & 0xff) << 47)
-                | (i64::from(self.id.0 & 0x7fff) << 32)
-                | i64::from(self.read_only.opened),
-        )
+    /// Removes and returns all connections that still exist. The caller closes them.
+    pub(in crate::frontend) fn take_all(&mut self, connections: &Connections) -> Vec<ConnId> {
+        self.connections.drain(..).filter(|&it| connections.is_current(it)).map(|it| it.id).collect()
     }
 
-    /// Closes a read-only session at the client's request.
-    pub(in crate::frontend) fn end_read_only(&mut self, cx: &RequestContext<'_>) {
-        let &RequestContext { id, xid, received, state, now, .. } = cx;
-        let zxid = state.last_zxid();
-        ReplyWriter::begin(self.connections[id].output.bytes(), xid, zxid, None);
-        self.answered(id, OpCode::CloseSession, xid, zxid, received, now);
-        self.close(id, ConnectionEnd::SessionEnded(EndCause::Closed));
-    }
-
-    /// Closes all connections with read-only sessions.
-    pub(in crate::frontend) fn close_read_only(&mut self, end: ConnectionEnd) {
-        for token in std::mem::take(&mut self.read_only.connections) {
-            if self.connections.is_current(token) {
-                self.close(token.id, end);
-            }
-        }
-    }
-
-    /// Closes read-only connections that have been idle for their timeout, and all of them once the quorum is back.
-    pub(in crate::frontend) fn expire_read_only(&mut self, now: MonoTime) {
-        if self.read_only.connections.is_empty() {
-            return;
-        }
-        let is_over = !self.settings.lease.is_cut_off(self.started_at, now);
-        let mut left = std::mem::take(&mut self.read_only.connections);
-        left.retain(|&token| {
-            if !self.connections.is_current(token) {
+    /// Like [`take_all`](Self::take_all), for those that have been idle for their timeout, or all of them once the quorum is back.
+    #[inline]
+    pub(in crate::frontend) fn take_expired(
+        &mut self,
+        connections: &Connections,
+        lease: &Lease,
+        now: MonoTime,
+    ) -> Vec<(ConnId, ConnectionEnd)> {
+        let mut expired = Vec::new();
+        let is_over = !self.connections.is_empty() && !lease.is_cut_off(self.started_at, now);
+        self.connections.retain(|&token| {
+            let Some(Connection { session, activity, flow, .. }) = connections.by_token(token) else {
                 return false;
-            }
-            let connection = &self.connections[token.id];
-            let is_silent = now.since(connection.activity.last_heard()) > connection.session.timeout();
-            if is_over {
-                self.close(token.id, ConnectionEnd::ReadOnlyOver);
-            } else if is_silent && connection.flow.paused().is_none() {
-                let is_own = is_read_only_id(connection.session.id());
-                let end = ConnectionEnd::SessionEnded(EndCause::Expired);
-                self.close(token.id, if is_own { end } else { ConnectionEnd::PeerClosed });
-            } else {
+            };
+            let end = if is_over {
+                ConnectionEnd::ReadOnlyOver
+            } else if now.since(activity.last_heard()) <= session.timeout() || flow.paused().is_some() {
                 return true;
-            }
+            } else if is_read_only_id(session.id()) {
+                ConnectionEnd::SessionEnded(EndCause::Expired)
+            } else {
+                ConnectionEnd::PeerClosed
+            };
+            expired.push((token.id, end));
             false
         });
-        self.read_only.connections = left;
+        expired
     }
 }
 

@@ -4,66 +4,71 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use ostler_types::{AuthId, ErrorCode, SessionId};
-use ostler_wire::{OpCode, Request};
+use ostler_wire::{Limits, OpCode, Request};
 
-use crate::ConnId;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct, failure};
-use crate::frontend::Frontend;
+use crate::frontend::FrontendSettings;
+use crate::frontend::connection::Connection;
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::{Kind, Operation};
 
-impl Frontend {
-    /// Audits a refused request if it is a write that changes znodes.
-    pub(in crate::frontend) fn audit_refused(
-        &self,
-        id: ConnId,
-        request: &ClientRequest<'_>,
-        error: ErrorCode,
-    ) {
-        let op = request.operation.nearest();
-        if let Some(log) = self.settings.audit.as_ref().filter(|_| Kind::of(op) == Kind::Write) {
-            let (session, identities) = self.audited(id);
-            let acts = vec![AuditedAct::refused(op, self.decode_audited(request).as_ref())];
-            log.record(AuditEntry { session, identities, acts, result: failure(error) });
-        }
+/// Audits a refused request if it is a write that changes znodes.
+pub(in crate::frontend) fn refused(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    request: &ClientRequest<'_>,
+    error: ErrorCode,
+) {
+    let op = request.operation.nearest();
+    if let Some(log) = settings.audit.as_ref().filter(|_| Kind::of(op) == Kind::Write) {
+        let (session, identities) = audited(connection);
+        let acts = vec![AuditedAct::refused(op, decode(request, settings.limits).as_ref())];
+        log.record(AuditEntry { session, identities, acts, result: failure(error) });
     }
+}
 
-    /// Audits the super user killing a session or closing its connection, by deleting a virtual znode.
-    pub(in crate::frontend) fn audit_kill(&self, id: ConnId, request: &ClientRequest<'_>) {
-        if let Some(log) = &self.settings.audit {
-            let (session, identities) = self.audited(id);
-            let acts = self.decode_audited(request).iter().flat_map(AuditedAct::all_of).collect();
-            log.record(AuditEntry { session, identities, acts, result: AuditResult::Invoked });
-        }
+/// Audits the super user killing a session or closing its connection, by deleting a virtual znode.
+pub(in crate::frontend) fn kill(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    request: &ClientRequest<'_>,
+) {
+    if let Some(log) = &settings.audit {
+        let (session, identities) = audited(connection);
+        let acts = decode(request, settings.limits).iter().flat_map(AuditedAct::all_of).collect();
+        log.record(AuditEntry { session, identities, acts, result: AuditResult::Invoked });
     }
+}
 
-    fn decode_audited<'r>(&self, request: &'r ClientRequest<'_>) -> Option<Request<'r>> {
-        match request.operation {
-            // The entry for a multi names no operations.
-            Operation::ZooKeeper(OpCode::Multi) | Operation::Keeper(_) | Operation::Unknown(_) => None,
-            Operation::ZooKeeper(op) => Request::decode(op, &request.body, self.settings.limits).ok(),
-        }
+fn decode<'r>(request: &'r ClientRequest<'_>, limits: Limits) -> Option<Request<'r>> {
+    match request.operation {
+        // The entry for a multi names no operations.
+        Operation::ZooKeeper(OpCode::Multi) | Operation::Keeper(_) | Operation::Unknown(_) => None,
+        Operation::ZooKeeper(op) => Request::decode(op, &request.body, limits).ok(),
     }
+}
 
-    /// Audits the super user requesting a snapshot download.
-    pub(in crate::frontend) fn audit_snapshot(&self, id: ConnId) {
-        if let Some(log) = &self.settings.audit {
-            let (session, identities) = self.audited(id);
-            log.record(AuditEntry::snapshot(session, identities));
-        }
+/// Audits the super user requesting a snapshot download.
+pub(in crate::frontend) fn snapshot(connection: &Connection, settings: &FrontendSettings) {
+    if let Some(log) = &settings.audit {
+        let (session, identities) = audited(connection);
+        log.record(AuditEntry::snapshot(session, identities));
     }
+}
 
-    /// Audits a failed authentication.
-    pub(in crate::frontend) fn audit_login(&self, id: ConnId, reason: impl Display) {
-        if let Some(log) = &self.settings.audit {
-            let (session, identities) = self.audited(id);
-            log.record(AuditEntry::login(session, identities, reason));
-        }
+/// Audits a failed authentication.
+pub(in crate::frontend) fn failed_login(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    reason: impl Display,
+) {
+    if let Some(log) = &settings.audit {
+        let (session, identities) = audited(connection);
+        log.record(AuditEntry::login(session, identities, reason));
     }
+}
 
-    fn audited(&self, id: ConnId) -> (Option<SessionId>, Arc<[AuthId]>) {
-        let connection = &self.connections[id];
-        let session = Some(connection.session.id()).filter(|&session| session != SessionId::NONE);
-        (session, connection.auth.clone())
-    }
+fn audited(connection: &Connection) -> (Option<SessionId>, Arc<[AuthId]>) {
+    let session = Some(connection.session.id()).filter(|&session| session != SessionId::NONE);
+    (session, connection.auth.clone())
 }

@@ -4,8 +4,8 @@ use ostler_recorder::{LargePacket, near};
 use ostler_types::time::MonoTime;
 use ostler_wire::{OpCode, first_path, frame};
 
-use crate::ConnId;
-use crate::frontend::Frontend;
+use crate::frontend::FrontendSettings;
+use crate::frontend::connection::Connection;
 use crate::frontend::request::ClientRequest;
 
 /// The longest reply that the Java client accepts by default (`jute.maxbuffer`), with its length prefix.
@@ -13,85 +13,83 @@ const JAVA_REPLY_BYTES: usize = frame::DEFAULT_MAX_BUFFER + frame::LENGTH_BYTES;
 /// A shorter reply is near no limit.
 pub(in crate::frontend) const LARGE_REPLY_BYTES: usize = near(frame::DEFAULT_MAX_BUFFER as u64) as usize;
 
-impl Frontend {
-    /// Records a reply if it is too long for some clients, or nearly. `bytes` includes the length prefix.
-    #[cold]
-    pub(in crate::frontend) fn note_large_reply(
-        &self,
-        id: ConnId,
-        op: OpCode,
-        path: &[u8],
-        bytes: usize,
-        now: MonoTime,
-    ) {
-        let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
-        if bytes <= LARGE_REPLY_BYTES
-            || !connection.session.is_attached()
-            || connection.keeper.is_recognised()
-        {
-            return;
-        }
-        let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
-        match op {
-            _ if connection.is_ostler_client => {}
-            OpCode::MultiRead | OpCode::GetEphemerals => {
-                self.note_if_near(id, &reply, self.settings.max_frame.max(frame::DEFAULT_MAX_BUFFER), now)
-            }
-            _ => recorder.large_znode(path),
-        }
-        if bytes > JAVA_REPLY_BYTES {
-            recorder.large_reply(connection.session.id(), connection.session.generation(), reply, now);
-        }
+/// Records a reply if it is too long for some clients, or nearly. `bytes` includes the length prefix.
+#[cold]
+pub(in crate::frontend) fn large_reply(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    op: OpCode,
+    path: &[u8],
+    bytes: usize,
+    now: MonoTime,
+) {
+    let recorder = &settings.recorder;
+    if bytes <= LARGE_REPLY_BYTES || !connection.session.is_attached() || connection.keeper.is_recognised() {
+        return;
     }
+    let reply = LargePacket::new(op.code(), path, bytes - frame::LENGTH_BYTES);
+    match op {
+        _ if connection.is_ostler_client => {}
+        OpCode::MultiRead | OpCode::GetEphemerals => record_if_near(
+            connection,
+            settings,
+            &reply,
+            settings.max_frame.max(frame::DEFAULT_MAX_BUFFER),
+            now,
+        ),
+        _ => recorder.large_znode(path),
+    }
+    if bytes > JAVA_REPLY_BYTES {
+        recorder.large_reply(connection.session.id(), connection.session.generation(), reply, now);
+    }
+}
 
-    /// Records a write that may be near `jute.maxbuffer`. A single value is judged in the tree, where its remedy shows.
-    #[cold]
-    pub(in crate::frontend) fn note_large_write(
-        &self,
-        id: ConnId,
-        request: &ClientRequest<'_>,
-        now: MonoTime,
-    ) {
-        let (op, limit) = (request.operation.nearest(), self.settings.max_frame);
-        let (path, bytes) =
-            (first_path(op.code(), &request.body), ostler_wire::RequestHeader::BYTES + request.body.len());
-        match op {
-            OpCode::Multi | OpCode::SetAcl => {
-                self.note_if_near(id, &LargePacket::new(op.code(), path, bytes), limit, now)
-            }
-            _ if bytes as u64 >= near(limit as u64) => self.settings.recorder.large_znode(path),
-            _ => {}
+/// Records a write that may be near `jute.maxbuffer`. A single value is judged in the tree, where its remedy shows.
+#[cold]
+pub(in crate::frontend) fn large_write(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    request: &ClientRequest<'_>,
+    now: MonoTime,
+) {
+    let (op, limit) = (request.operation.nearest(), settings.max_frame);
+    let (path, bytes) =
+        (first_path(op.code(), &request.body), ostler_wire::RequestHeader::BYTES + request.body.len());
+    match op {
+        OpCode::Multi | OpCode::SetAcl => {
+            record_if_near(connection, settings, &LargePacket::new(op.code(), path, bytes), limit, now)
         }
+        _ if bytes as u64 >= near(limit as u64) => settings.recorder.large_znode(path),
+        _ => {}
     }
+}
 
-    fn note_if_near(&self, id: ConnId, packet: &LargePacket, limit: usize, now: MonoTime) {
-        if u64::from(packet.bytes) >= near(limit as u64) {
-            let left = limit.saturating_sub(packet.bytes as usize);
-            self.settings.recorder.nearly_oversized(
-                self.connections[id].session.id(),
-                packet.path.clone(),
-                left,
-                now,
-            );
-        }
+fn record_if_near(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    packet: &LargePacket,
+    limit: usize,
+    now: MonoTime,
+) {
+    if u64::from(packet.bytes) >= near(limit as u64) {
+        let left = limit.saturating_sub(packet.bytes as usize);
+        settings.recorder.nearly_oversized(connection.session.id(), packet.path.clone(), left, now);
     }
+}
 
-    /// Records a request that is denied before it reaches the log. `offset` is that of the denied read in a multiRead.
-    #[cold]
-    pub(in crate::frontend) fn note_denied(
-        &self,
-        id: ConnId,
-        request: &ClientRequest<'_>,
-        offset: Option<usize>,
-        now: MonoTime,
-    ) {
-        let (op, read) = (
-            request.operation.nearest(),
-            offset.and_then(|at| request.reads(self.settings.limits).at(at).ok()?),
-        );
-        let path = read
-            .as_ref()
-            .map_or_else(|| first_path(op.code(), &request.body), |(read, _)| read.path().as_bytes());
-        self.settings.recorder.denied(self.connections[id].session.id(), op.name(), path, now);
-    }
+/// Records a request that is denied before it reaches the log. `offset` is that of the denied read in a multiRead.
+#[cold]
+pub(in crate::frontend) fn denied(
+    connection: &Connection,
+    settings: &FrontendSettings,
+    request: &ClientRequest<'_>,
+    offset: Option<usize>,
+    now: MonoTime,
+) {
+    let (op, read) =
+        (request.operation.nearest(), offset.and_then(|at| request.reads(settings.limits).at(at).ok()?));
+    let path = read
+        .as_ref()
+        .map_or_else(|| first_path(op.code(), &request.body), |(read, _)| read.path().as_bytes());
+    settings.recorder.denied(connection.session.id(), op.name(), path, now);
 }

@@ -4,8 +4,9 @@
 use ostler_types::time::MonoTime;
 use ostler_wire::OpCode;
 
+use super::FrontendStats;
 use crate::ConnToken;
-use crate::frontend::Frontend;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::request::operation::Kind;
 
 /// The replies that have not been timed yet.
@@ -30,24 +31,25 @@ impl UntimedReplies {
             _ => self.0.push((origin, 1)),
         }
     }
-}
 
-impl Frontend {
-    /// Records the latencies of the replies since the last call. Call this before the output is flushed. Reads `clock` at most once.
-    pub fn record_latencies(&mut self, clock: impl FnOnce() -> MonoTime) {
-        if self.untimed.0.is_empty() {
-            return;
-        }
-        let now = clock();
-        for &(Origin { connection, received, is_logged }, count) in &self.untimed.0 {
+    pub(in crate::frontend) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records the latencies of these replies, which are sent `now`.
+    pub(in crate::frontend) fn record(
+        &mut self,
+        connections: &mut Connections,
+        stats: &FrontendStats,
+        now: MonoTime,
+    ) {
+        for (Origin { connection, received, is_logged }, count) in self.0.drain(..) {
             let latency = now.since(received);
-            let histogram = if is_logged { &self.stats.write_ms } else { &self.stats.read_ms };
+            let histogram = if is_logged { &stats.write_ms } else { &stats.read_ms };
             histogram.record_many(latency.get(), count, now);
-            if let Some(connection) = self.connections.by_token_mut(connection) {
+            if let Some(connection) = connections.by_token_mut(connection) {
                 connection.stats.record_latency(latency, count, now);
             }
         }
-        self.untimed.0.clear();
-        self.path_sampler.record_latencies(now);
     }
 }

@@ -66,7 +66,7 @@ impl Frontend {
         let is_much = transport.kept() >= MAX_PRE_SESSION_BYTES;
         self.record_heartbeat(id, None, now);
         self.serve_locked(now, |frontend, state| {
-            if !frontend.close_if_lease_ended(id, now)
+            if !handle!(frontend, id).close_if_lease_ended(&frontend.settings.lease, now)
                 && is_much
                 && !frontend.connections[id].session.is_established()
             {

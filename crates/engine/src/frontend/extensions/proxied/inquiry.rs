@@ -60,7 +60,7 @@ impl Frontend {
         match &inquiry.watches {
             Some(watches) if watches.is_empty() => true,
             _ if state.has_history_reserve(inquiry.position) => true,
-            Some(watches) if state.is_settled() && self.is_authenticated(id) => {
+            Some(watches) if state.is_settled() && self.settings.auth.admits(&self.connections[id].auth) => {
                 let proof =
                     &mut state.unchanged_since(inquiry.position, &self.connections[id].auth, MAX_VISITS);
                 watches.iter().all(|(modes, path)| misses_no_event(proof, path, *modes))

@@ -9,6 +9,7 @@ use ostler_wire::{OpCode, ReplyWriter};
 
 use crate::frontend::request::ClientRequest;
 use crate::frontend::request::request_queue::Wait;
+use crate::frontend::stats::audit;
 use crate::frontend::{Effect, Frontend};
 use crate::{ConnId, ConnToken};
 
@@ -68,7 +69,7 @@ impl Frontend {
         read: SnapshotRead,
     ) {
         if read == SnapshotRead::New {
-            self.audit_snapshot(id);
+            audit::snapshot(&self.connections[id], &self.settings);
         }
         self.delegate(id, request, Effect::Snapshot(self.connections[id].token, read));
     }
@@ -101,7 +102,7 @@ impl Frontend {
         let id = connection.id;
         // The client may have disconnected in the meantime.
         if self.connections.is_open(connection)
-            && !self.close_if_lease_ended(id, now)
+            && !handle!(self, id).close_if_lease_ended(&self.settings.lease, now)
             && let Some(ClientRequest { xid, .. }) =
                 handle!(self, id).update_queue(|queue| queue.end_reply(Wait::Snapshot))
         {

@@ -1,0 +1,65 @@
+//! The work that time causes, in the order in which it is done.
+
+use ostler_types::time::MonoTime;
+
+use crate::frontend::Frontend;
+use crate::frontend::connection::ConnectionEnd;
+
+impl Frontend {
+    /// Enforces timeouts and advances incremental work, such as long replies. Call this after reading all available input, so
+    /// that it counts as heartbeats.
+    pub fn tick(&mut self, now: MonoTime) {
+        if self.lease_checks.begin(&self.settings.lease, now) {
+            self.check_leases(now);
+        }
+        for (id, end) in self.read_only.take_expired(&self.connections, &self.settings.lease, now) {
+            self.close(id, end);
+        }
+        self.serve_turns(now);
+        self.wake_due(now);
+        self.evict_stalled(now);
+        if !self.watches.is_swept() {
+            self.watches.sweep();
+            self.watching_changed();
+        }
+        if self.has_long_reply_work() {
+            self.serve_locked(now, |frontend, state| frontend.advance_long_replies(state, now));
+        }
+        self.resume_long_requests(now);
+        self.tick_extensions(now);
+        for &(token, deadline) in self.disconnects.open(&self.connections) {
+            handle!(self, token.id).stop_reading(ConnectionEnd::Rebalanced);
+            if now >= deadline {
+                handle!(self, token.id).close(ConnectionEnd::Rebalanced);
+            }
+        }
+        while let Some(id) = self.connections.pop_handshake_timeout(self.settings.sessionless_timeout_ms, now)
+        {
+            let end = self.connections[id].end_unless_polling(ConnectionEnd::NoSession);
+            self.stats.sessionless_closed.add((end == ConnectionEnd::NoSession).into());
+            self.close(id, end);
+        }
+    }
+
+    /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
+    pub fn next_deadline(&self) -> MonoTime {
+        if !self.watches.is_swept()
+            || self.watches.is_rescanning()
+            || self.has_long_reply_work()
+            || self.history_budget.is_paused()
+            || self.shares.turns.has_waiting()
+        {
+            return MonoTime::ZERO;
+        }
+        let report = self.heartbeats.next_report().min(self.shares.next_wake_up());
+        self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
+    }
+
+    #[cold]
+    fn check_leases(&mut self, now: MonoTime) {
+        for id in self.connection_ids() {
+            self.lease_checks.check(handle!(self, id), &self.settings.lease, now);
+        }
+        self.resume_if_ready(now);
+    }
+}

@@ -51,6 +51,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ostler_fairness::{MAX_WATCHED_PATHS, Turns, WatchedPath};
 use ostler_recorder::Recorder;
 use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
@@ -141,6 +142,14 @@ pub struct FrontendSettings {
     pub read_memory: Arc<ReadMemory>,
     /// Generates a random session secret or login nonce.
     pub generate_secret: Box<dyn FnMut() -> [u8; 16] + Send>,
+}
+
+impl FrontendSettings {
+    /// Whether the log has disk space for a write. The last of it is reserved for writes that only delete.
+    #[inline]
+    fn has_log_space(&self, only_deletes: impl FnOnce() -> bool) -> bool {
+        self.admission.writes_allowed() || self.admission.deletes_allowed() && only_deletes()
+    }
 }
 
 /// The server's admission control, shared by all frontends.
@@ -283,6 +292,7 @@ impl Frontend {
             id,
             lists: read::list_cache::ListCache::new(&settings),
             read_only: session::read_only::ReadOnly::new(settings.server, id, now),
+            tenants: extensions::tenants::TenantView::new(settings.ensemble.clone()),
             settings,
             state: StateLock::new(Reader::new(state, inbox.turnstile.clone())),
             watches: WatchTable::with_filter(inbox.filter.clone()),
@@ -292,7 +302,6 @@ impl Frontend {
             connections: Connections::default(),
             flow: FlowControl::default(),
             shares: limits::shares::Shares::default(),
-            tenants: extensions::tenants::TenantView::default(),
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
             assessment: Assessment::new(),
@@ -359,7 +368,9 @@ impl Frontend {
             self.check_invariants();
         }
         self.flow.report_outstanding(&self.settings);
-        self.publish_popular_paths(now);
+        if let Some(paths) = self.watches.take_popular(MAX_WATCHED_PATHS, WatchedPath::new, now) {
+            self.settings.ensemble.sharing().fan_out.set_local(self.id.0, paths);
+        }
         let report = self.heartbeats.is_report_due(now);
         if !report
             && self.commands.is_empty()
@@ -379,7 +390,8 @@ impl Frontend {
             };
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
-            self.report_load(now);
+            self.shares.sample_backlogs(&self.connections, &self.long_replies.queued, now);
+            self.shares.report_load(self.id, &self.connections, &mut self.flow.accounts, &self.settings, now);
             self.maintain_lists(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder, now);
             waiting.extend(self.flow.paused());
@@ -418,6 +430,18 @@ impl Frontend {
         self.flow.check_invariants(&self.connections);
         self.barriers.check_invariants(&self.connections);
         self.heartbeats.check_invariants(&self.connections);
+    }
+
+    /// The schedule of reads, which also determines how many sockets an iteration should serve.
+    #[inline]
+    pub fn turns(&self) -> &Turns<ConnToken> {
+        self.shares.turns()
+    }
+
+    /// Returns a hash of the class of a connection's latest request.
+    #[inline]
+    pub fn client_hash(&self, id: ConnId) -> u64 {
+        self.connections.get(id).map(|it| it.holder.class()).map_or(0, |class| class.group ^ class.member)
     }
 
     /// Whether effects are pending.
@@ -515,8 +539,7 @@ impl Frontend {
         let assessor = Assessor::new(&self.heartbeats, &self.settings, now);
         self.assessment.connection_removed(&self.connections[id], end, assessor);
         self.path_sampler.connection_closed(id);
-        self.report_refused(id, now);
-        self.shares.connection_removed(id);
+        self.shares.connection_removed(&self.connections[id], &self.settings.recorder, now);
         let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);
         self.heartbeats.connection_removed(&connection);
@@ -704,7 +727,7 @@ impl Frontend {
 
     /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: MonoTime) {
-        self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
+        self.shares.refresh_fan_out(&self.settings);
         self.serve_locked(now, |_, _| {});
     }
 

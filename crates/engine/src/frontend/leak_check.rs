@@ -59,8 +59,6 @@ impl Frontend {
             ("publications in the inbox", usize::from(inbox.is_waiting())),
             ("watches without their connection", watches.watches().filter(|(id, ..)| !is_there(id)).count()),
             ("connections whose watches are being removed", usize::from(!watches.is_swept())),
-            ("connections that wait for a turn", usize::from(shares.turns.has_waiting())),
-            ("connections that wait for a rate or a retry", shares.wake_ups.len()),
             ("bytes of changes of a suspended command", watched_changes.bytes()),
             ("commands", commands.len()),
             ("handshakes", handshakes.len()),
@@ -80,6 +78,7 @@ impl Frontend {
             .chain(heartbeats.leak_check(connections))
             .chain(flow.leak_check(connections))
             .chain(barriers.leak_check())
+            .chain(shares.leak_check())
             .chain(own)
             .filter(|&(_, count)| count > 0)
             .collect()

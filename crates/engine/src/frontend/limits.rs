@@ -4,7 +4,7 @@
 //! sets for a tenant are in `extensions`.
 
 pub(super) mod ceiling;
-mod eviction;
+pub(super) mod eviction;
 pub(super) mod flow_control;
 pub(super) mod growth;
 pub(super) mod handle;

@@ -140,7 +140,10 @@ impl Frontend {
             return self.serve_record(cx, request);
         }
         self.set_watch(cx, watching, result);
-        self.after_read(cx, query.as_read(), result);
+        if let (Some(Read::GetData { path, .. }), Ok(())) = (query.as_read(), result) {
+            let detects_restarts = self.settings.detects_clickhouse_restarts;
+            self.connections[cx.id].keeper.observe_get_data(path, cx.state, detects_restarts);
+        }
         self.answer_read(cx, request, result);
         Ok(())
     }
@@ -194,9 +197,11 @@ impl Frontend {
         }
         let (reads, mut new) = (request.reads(self.settings.limits), 0);
         let mut watching = outline.watching.iter().filter_map(|&offset| reads.at(offset).ok().flatten());
-        if self.tenants.applies_to(&self.connections[cx.id])
-            && watching
-                .any(|(read, _)| self.exceeds_watch_limit(cx.id, read.path(), &mut new, cx.state, cx.now))
+        let connection = &self.connections[cx.id];
+        if self.tenants.applies_to(connection)
+            && watching.any(|(read, _)| {
+                self.tenants.exceeds_watch_limit(connection, &self.watches, read.path(), &mut new, cx)
+            })
         {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
@@ -288,7 +293,7 @@ impl Frontend {
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let result =
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
-        self.charge_visits(cx.id, cursor.counted(), cx.now);
+        self.shares.charge_visits(handle!(self, cx.id), cursor.counted(), cx.now);
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             incidents::denied(&self.connections[cx.id], &self.settings, request, cursor.denied, cx.now);
         }
@@ -366,7 +371,8 @@ impl Frontend {
                     return Err(ErrorCode::NoWatcher);
                 }
                 self.watches.remove(id, path, *kind);
-                self.after_watch_removed(id, path, *kind, state);
+                self.connections[id].report_unwatched(path, *kind);
+                self.tenants.count_watch(&mut self.connections[id], &self.watches, path, state);
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
@@ -393,7 +399,7 @@ impl Frontend {
     /// Refuses a request that sets a single watch beyond its tenant's limit, or for which there is no memory. Other requests
     /// without memory close the connection in [`watch`](Self::watch).
     fn check_watch(&mut self, cx: &RequestContext<'_>, path: &str) -> Result<(), Stop> {
-        if self.exceeds_watch_limit(cx.id, path, &mut 0, cx.state, cx.now) {
+        if self.tenants.exceeds_watch_limit(&self.connections[cx.id], &self.watches, path, &mut 0, cx) {
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
         let has_memory = self.ceilings.admits_watch(cx.id, path, &self.watches, &self.settings);
@@ -407,7 +413,9 @@ impl Frontend {
             return self.close(id, ConnectionEnd::Throttled);
         }
         self.watches.add(id, path, modes);
-        self.after_watch_added(id, path, modes, state);
+        let connection = &mut self.connections[id];
+        self.tenants.count_watch(connection, &self.watches, path, state);
+        connection.report_watched(path, modes);
         self.watching_changed();
     }
 }

@@ -12,6 +12,7 @@ use ostler_types::{ErrorCode, Slot, WriteId};
 use ostler_wire::{OpCode, Request};
 
 use super::extensions::records::{RecordsWrite, is_record};
+use super::extensions::tenants::write_rate::Metering;
 use super::limits::flow_control::LARGE_REQUEST;
 use super::limits::growth::Cost;
 use super::limits::refusals::RESOURCES_EXHAUSTED;
@@ -67,7 +68,8 @@ impl Frontend {
         let logged = self.commands.len() - start;
         // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded size.
         let held = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
-        self.charge_write(id, start, cost, request.received);
+        let ticket = self.shares.charge_write(handle!(self, id), logged, cost, request.received);
+        self.commands.tickets.add(start..self.commands.len(), ticket);
         self.flow.push_write(&mut self.connections[id], request.released(held), write_id.sequence);
         Ok(())
     }
@@ -92,19 +94,33 @@ impl Frontend {
         {
             return Err(Stop::Wait(Wait::EarlierReplies));
         }
-        let unlimited = self.meter_write(id, request, write, state, now)?;
+        let unlimited = match self.tenants.meter_write(&self.connections[id], request, write, state)? {
+            Metering::Done => None,
+            Metering::Unlimited(charges) => Some(charges),
+            Metering::Limited(charges) => {
+                self.tenants.reserve_rate(
+                    handle!(self, id),
+                    request,
+                    charges,
+                    &mut self.shares,
+                    &self.settings,
+                    now,
+                )?;
+                None
+            }
+        };
         if !self.keeper.allows(write) {
             return Err(Stop::Refuse(ErrorCode::Unimplemented));
         }
         let action = action.map_err(Stop::Refuse)?;
         let cost = self.cost_of(id, write, state)?;
         self.check_resources(id, write, cost, state)?;
-        self.check_tenant_size(id, write, state)?;
+        self.tenants.check_size(handle!(self, id), write, state)?;
         if let Some(action) = action {
             action.check_memory(write, &*self.settings.admission, require(state)?)?;
         }
         if let Some(charges) = unlimited {
-            self.count_unlimited(id, &charges, now);
+            self.tenants.count_unlimited(&mut self.connections[id], &charges, now);
         }
         Ok((cost, action))
     }
@@ -112,13 +128,13 @@ impl Frontend {
     #[inline]
     fn cost_of(&self, id: ConnId, write: &WriteRequest<'_>, state: Option<&State>) -> Result<Cost, Stop> {
         let connection = &self.connections[id];
-        let mut cost = write.cost(&connection.auth, &self.shares.fan_out);
+        let mut cost = write.cost(&connection.auth, self.shares.fan_out());
         if matches!(write, WriteRequest::Keeper(..))
             && write.any(|step| matches!(step, Step::DeleteSubtree { .. }))
         {
             // Only large writes can create a large subtree.
             let may_appear = connection.holder.bytes() > LARGE_BACKLOG_BYTES;
-            write.add_removals(&mut cost, require(state)?, &self.shares.fan_out, may_appear);
+            write.add_removals(&mut cost, require(state)?, self.shares.fan_out(), may_appear);
         }
         Ok(cost)
     }
@@ -137,18 +153,12 @@ impl Frontend {
             return Err(Stop::Refuse(ErrorCode::BadArguments));
         }
         let admission = &self.settings.admission;
-        let is_exhausted = !self.has_log_space(|| write.only_deletes())
+        let is_exhausted = !self.settings.has_log_space(|| write.only_deletes())
             || !admission.can_apply(cost.kept, cost.transient)
             || cost.kept > 0
                 && !admission.growth_allowed()
                 && write.grows(&self.connections[id].auth, require(state)?);
         if is_exhausted { Err(Stop::Refuse(RESOURCES_EXHAUSTED)) } else { Ok(()) }
-    }
-
-    #[inline]
-    pub(super) fn has_log_space(&self, only_deletes: impl FnOnce() -> bool) -> bool {
-        self.settings.admission.writes_allowed()
-            || self.settings.admission.deletes_allowed() && only_deletes()
     }
 
     /// Assigns the session's next sequence number to a write.
@@ -246,12 +256,14 @@ impl Frontend {
             owner: state.session(session).map_or(Slot::NONE, |row| row.server),
         });
         let ephemerals = state.ephemeral_count_of(session);
-        if ephemerals > UNCHARGED_EPHEMERALS {
-            self.charge_write(id, start, Cost { znodes: ephemerals as u64, ..Cost::default() }, now);
+        let command = start..self.commands.len();
+        let ticket = if ephemerals > UNCHARGED_EPHEMERALS {
+            let cost = Cost { znodes: ephemerals as u64, ..Cost::default() };
+            self.shares.charge_write(handle!(self, id), command.len(), cost, now)
         } else {
-            let ticket = SessionWork::Close.ticket(session.0.cast_unsigned(), ephemerals);
-            self.commands.tickets.add(start..self.commands.len(), ticket);
-        }
+            SessionWork::Close.ticket(session.0.cast_unsigned(), ephemerals)
+        };
+        self.commands.tickets.add(command, ticket);
         self.flow.push_write(&mut self.connections[id], request.released(0), sequence);
         self.flow.mark_ending(&mut self.connections[id]);
     }

@@ -8,10 +8,10 @@ use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
 use ostler_wire::first_path;
 
+use super::clearance::Clearance;
 use crate::frontend::connection::session_state::Service;
 use crate::frontend::connection::{ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::LIMIT_REACHED;
-use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::{Body, ClientRequest};
@@ -23,7 +23,7 @@ use crate::{ConnId, LargePacket};
 impl Frontend {
     /// Processes bytes that were read from a connection's socket.
     pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: MonoTime) {
-        self.settings.ensemble.sharing().fan_out.refresh(&mut self.shares.fan_out);
+        self.shares.refresh_fan_out(&self.settings);
         let Some(connection) = self.connections.get_mut(id) else { return };
         if connection.flow.paused().is_none() {
             connection.record_socket_read(bytes);
@@ -100,7 +100,7 @@ impl Frontend {
         }
         let connection = &mut self.connections[id];
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
-        let may_read = || self.shares.turns.may_read(connection.token.serial, &connection.turn);
+        let may_read = || self.shares.turns().may_read(connection.token.serial, &connection.turn);
         if connection.output.needs_buffer(input.rest().len()) && may_read() {
             connection.output.use_spare_buffer(&mut self.buffer_pool);
         }
@@ -327,7 +327,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         self.count_received(id);
-        self.count_refusal(id);
+        self.shares.count_refusal(handle!(self, id));
         self.refuse_on_arrival(id, request, LIMIT_REACHED, state, now);
     }
 

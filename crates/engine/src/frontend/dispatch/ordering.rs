@@ -116,7 +116,7 @@ impl Frontend {
     ) {
         audit::refused(&self.connections[id], &self.settings, request, error);
         if self.connections[id].must_defer(request.operation, Kind::Refused) {
-            self.charge_refusal(id, now);
+            self.shares.charge_refusal(handle!(self, id), now);
             self.defer(id, request.refused(error));
         } else {
             self.answer_untried(&RequestContext::new(id, request, state, now), request, error);
@@ -156,7 +156,7 @@ impl Frontend {
                 return;
             }
             let needs_turn = first.request.reads_data() || connection.turn.follows_refusal();
-            if estimate.is_none() && needs_turn && self.wait_for_turn(id, now) {
+            if estimate.is_none() && needs_turn && self.shares.wait_for_turn(connection, now) {
                 return;
             }
             let request = handle!(self, id).update_queue(RequestQueue::pop_deferred).expect("checked above");
@@ -229,43 +229,55 @@ impl Frontend {
     /// Answers or queues a request whose attempt has stopped.
     #[cold]
     fn hold(&mut self, cx: &RequestContext<'_>, mut request: ClientRequest<'_>, stop: Stop) {
-        let (id, queue) = (cx.id, self.connections[cx.id].queue());
+        let (id, connection, shares) = (cx.id, handle!(self, cx.id), &mut self.shares);
         let wait = match stop {
             Stop::LongReply(outline) => return self.begin_long_reply(cx, request, *outline),
             Stop::Snapshot(read) => return self.fetch_snapshot(id, &request, read),
             Stop::Delegate(effect) => return self.delegate(id, &request, *effect),
             Stop::NeedsState => unreachable!("the attempt had the state"),
             Stop::Wait(wait) => wait,
-            Stop::Refuse(error) if self.may_delay(cx, error) => {
+            Stop::Refuse(error) if cx.pin.is_none() && connection.may_delay(error, &self.settings) => {
                 if request.kind() == Kind::Write {
                     request.progress = Progress::WithinRate;
                 }
                 // The reads ahead of a write must not share its delay.
-                if queue.has_pipelined() {
+                if connection.queue().has_pipelined() {
                     Wait::EarlierReplies
                 } else {
-                    self.count_shortage(id, &request, error);
-                    self.delay(cx, error);
+                    connection.count_shortage(
+                        request.kind(),
+                        error,
+                        shares,
+                        &self.stats,
+                        &self.settings.recorder,
+                    );
+                    connection.delay(error, cx.received, shares, cx.now);
                     Wait::Order
                 }
             }
             Stop::Refuse(error) => {
-                let is_next = cx.pin.is_some() || !queue.has_writes();
-                self.count_shortage(id, &request, error);
-                audit::refused(&self.connections[id], &self.settings, &request, error);
+                let is_next = cx.pin.is_some() || !connection.queue().has_writes();
+                connection.count_shortage(
+                    request.kind(),
+                    error,
+                    shares,
+                    &self.stats,
+                    &self.settings.recorder,
+                );
+                audit::refused(connection, &self.settings, &request, error);
                 if error == ErrorCode::NoAuth {
-                    incidents::denied(&self.connections[id], &self.settings, &request, None, cx.now);
+                    incidents::denied(connection, &self.settings, &request, None, cx.now);
                 }
                 if is_next {
                     return self.answer_refused(cx, &request, error, cx.view.zxid());
                 }
-                self.charge_refusal(id, cx.now);
+                shares.charge_refusal(connection, cx.now);
                 request = request.refused(error);
                 Wait::Order
             }
         };
         debug_assert!(cx.pin.is_none(), "a read from an earlier state cannot wait");
-        let (token, is_delayed) = (self.connections[id].token, self.connections[id].refusals.is_delayed());
+        let (token, is_delayed) = (connection.token, connection.refusals.is_delayed());
         match wait {
             Wait::Barrier => {
                 request.progress = Progress::HasBarrier;
@@ -331,7 +343,7 @@ impl Frontend {
         let is_unsupported =
             request.operation.kind() == Kind::Unsupported && error == ErrorCode::Unimplemented;
         let zxid = if is_unsupported { NO_ZXID } else { zxid };
-        self.charge_refusal(id, now);
+        self.shares.charge_refusal(handle!(self, id), now);
         self.connections[id].reply_error(
             ErrorBody::of(request.operation.nearest(), &request.body),
             xid,

@@ -2,7 +2,7 @@
 
 use ostler_tree::acl::AclList;
 use ostler_tree::{Change, EndCause, MultiResult, OpResult, State, Verdict};
-use ostler_types::time::{Millis, MonoTime};
+use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
@@ -32,7 +32,10 @@ impl Frontend {
             self.handle_publications(state, now);
         }
         self.published = state.last_zxid();
-        self.refresh_extensions(state, now);
+        self.keeper.refresh(state);
+        if self.tenants.refresh(state, &*self.settings.admission, now) {
+            self.tenants.begin_recount(&mut self.connections, &mut self.watches, state);
+        }
     }
 
     #[inline(never)]
@@ -116,8 +119,7 @@ impl Frontend {
             }
             Published::Waited(session, waited) => {
                 if let Some(id) = self.connections.of_session(session) {
-                    self.shares.held_back.record(self.connections[id].holder.class(), waited, now);
-                    self.count_wait(id, waited, Millis::ZERO);
+                    self.shares.count_held_back(handle!(self, id), waited, now);
                 }
             }
             Published::Disconnect(Disconnect { session, client }) => {
@@ -176,12 +178,12 @@ impl Frontend {
         state: &State,
         now: MonoTime,
     ) {
-        self.count_watch(id, path, state);
         let connections = self.connections.len();
-        let Some(connection) = self.connections.get_mut(id).filter(|connection| connection.end.is_none())
-        else {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        self.tenants.count_watch(connection, &self.watches, path, state);
+        if connection.end.is_some() {
             return;
-        };
+        }
         // The one-shot watch is used up even if the event is withheld, as in ZooKeeper. A proxy gets no notice of that, because
         // any client can act as one. It sets the watch again after a move, as a client does after a reconnect.
         let may_read =
@@ -255,7 +257,7 @@ impl Frontend {
             &Err(error) => connection.write_error(ErrorBody::of(op, &[]), xid, zxid, error),
         }
         if is_refused {
-            self.count_refusal(id);
+            self.shares.count_refusal(handle!(self, id));
         }
         self.answered(id, op, xid, zxid, received, now);
         let connection = &self.connections[id];
@@ -333,7 +335,7 @@ impl Frontend {
             return self.close(id, ConnectionEnd::Throttled);
         }
         if Kind::of(op) == Kind::Read {
-            self.charge_reply(id, op, bytes, now);
+            self.shares.charge_reply(handle!(self, id), op, bytes, now);
         }
         self.stats.sent.add(1);
         self.path_sampler.answered(id, xid, bytes, now);

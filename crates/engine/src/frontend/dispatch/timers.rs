@@ -1,9 +1,10 @@
 //! The work that time causes, in the order in which it is done.
 
-use ostler_types::time::MonoTime;
+use ostler_types::time::{Millis, MonoTime};
 
-use crate::frontend::Frontend;
-use crate::frontend::connection::ConnectionEnd;
+use crate::ConnId;
+use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
+use crate::frontend::{Effect, Frontend};
 
 impl Frontend {
     /// Enforces timeouts and advances incremental work, such as long replies. Call this after reading all available input, so
@@ -26,7 +27,17 @@ impl Frontend {
             self.serve_locked(now, |frontend, state| frontend.advance_long_replies(state, now));
         }
         self.resume_long_requests(now);
-        self.tick_extensions(now);
+        if self.history_budget.begin_iteration() {
+            self.wake_blocked_reads();
+            self.resume(now);
+        }
+        if self.watches.is_rescanning() {
+            self.with_state(|it, state| {
+                it.tenants.continue_recount(&mut it.connections, &mut it.watches, state)
+            });
+        }
+        self.notify_idle_connections(now);
+        self.tick_proxies(now);
         for &(token, deadline) in self.disconnects.open(&self.connections) {
             handle!(self, token.id).stop_reading(ConnectionEnd::Rebalanced);
             if now >= deadline {
@@ -47,7 +58,7 @@ impl Frontend {
             || self.watches.is_rescanning()
             || self.has_long_reply_work()
             || self.history_budget.is_paused()
-            || self.shares.turns.has_waiting()
+            || self.turns().has_waiting()
         {
             return MonoTime::ZERO;
         }
@@ -61,5 +72,38 @@ impl Frontend {
             self.lease_checks.check(handle!(self, id), &self.settings.lease, now);
         }
         self.resume_if_ready(now);
+    }
+
+    /// Starts an iteration's budget, and serves the connections whose turn it is.
+    fn serve_turns(&mut self, now: MonoTime) {
+        self.shares.begin_iteration(now);
+        while let Some((token, since, waited)) = self.shares.next_turn(now) {
+            if self.connections.is_open(token) {
+                self.shares.count_wait(handle!(self, token.id), waited, Millis::ZERO);
+                self.connections[token.id].continue_backlog(since, now);
+                self.connections[token.id].turn.grant();
+                handle!(self, token.id).make_runnable();
+                self.resume(now);
+                if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id)
+                    && flow.paused() != Some(Pause::Capacity)
+                {
+                    turn.revoke();
+                }
+            }
+        }
+    }
+
+    /// Lets connections that have long waited for capacity be read once more, for the pings that may overtake.
+    pub(in crate::frontend) fn poll_for_pings(&mut self, now: MonoTime) {
+        let is_due = |&id: &ConnId| {
+            let connection = &self.connections[id];
+            connection.flow.paused() == Some(Pause::Capacity)
+                && connection.buffered() == 0
+                && now.since(connection.activity.last_heard()) > connection.session.timeout() / 6
+        };
+        for id in self.flow.paused().iter().copied().filter(is_due).collect::<Vec<_>>() {
+            self.flow.resume(&mut self.connections, id, now);
+            self.effects.push(Effect::Resume(id));
+        }
     }
 }

@@ -21,21 +21,21 @@ impl HistoryBudget {
 
     /// Renews the budget. Returns whether a request has waited for that.
     #[inline]
-    pub(super) fn begin_iteration(&mut self) -> bool {
+    pub(in crate::frontend) fn begin_iteration(&mut self) -> bool {
         std::mem::take(self).is_paused
     }
 
-    pub(super) fn spend(&mut self, changes: usize) {
+    pub(in crate::frontend) fn spend(&mut self, changes: usize) {
         self.spent += changes;
     }
 
     /// Requests another iteration.
-    pub(super) fn pause(&mut self) {
+    pub(in crate::frontend) fn pause(&mut self) {
         self.is_paused = true;
     }
 
     /// Returns whether this iteration has read enough of the history, and requests another iteration if so.
-    pub(super) fn must_pause(&mut self) -> bool {
+    pub(in crate::frontend) fn must_pause(&mut self) -> bool {
         let is_spent = self.spent >= scaled(CHANGES_PER_ITERATION);
         self.is_paused |= is_spent;
         is_spent

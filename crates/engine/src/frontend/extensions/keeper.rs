@@ -29,7 +29,7 @@ pub(in crate::frontend) struct KeeperSupport {
 
 impl KeeperSupport {
     #[inline]
-    pub(super) fn refresh(&mut self, state: &State) {
+    pub(in crate::frontend) fn refresh(&mut self, state: &State) {
         self.has_writes = znodes::has_writes(state);
     }
 
@@ -82,7 +82,16 @@ impl KeeperClient {
     }
 
     /// Observes a successful getData.
-    pub(super) fn observe_get_data(&mut self, path: &str, state: &State, detects_restarts: bool) {
+    #[inline]
+    pub(in crate::frontend) fn observe_get_data(
+        &mut self,
+        path: &str,
+        state: &State,
+        detects_restarts: bool,
+    ) {
+        if !path.starts_with(znodes::ROOT) {
+            return;
+        }
         if path == FEATURE_FLAGS || path == API_VERSION {
             self.is_recognised = true;
             self.introduction =

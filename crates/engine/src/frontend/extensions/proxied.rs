@@ -165,7 +165,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn report_unwatched(&mut self, path: &str, kind: WatcherKind) {
+    pub(in crate::frontend) fn report_unwatched(&mut self, path: &str, kind: WatcherKind) {
         self.notify_proxy(&Notice::Unwatched { modes: kind.into(), path: path.into() });
     }
 
@@ -314,7 +314,7 @@ impl Frontend {
     }
 
     #[inline]
-    pub(super) fn tick_proxies(&mut self, now: MonoTime) {
+    pub(in crate::frontend) fn tick_proxies(&mut self, now: MonoTime) {
         if self.proxies.has_connections && now >= self.proxies.keepalives_due {
             self.proxies.keepalives_due = now + KEEPALIVE_INTERVAL;
             self.send_keepalives();

@@ -13,19 +13,20 @@ use ostler_fairness::{Applicant, Backlog, Membership, MemoryShares, Meters};
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::Perms;
 use ostler_types::time::{Millis, MonoTime};
+use ostler_watches::WatchTable;
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::{Limits, OpCode, first_path};
 
-use crate::ConnId;
+use crate::EnsembleView;
 use crate::frontend::connection::Connection;
 use crate::frontend::connection::session_state::Connecting;
 use crate::frontend::limits::flow_control::LARGE_REQUEST;
+use crate::frontend::limits::handle::ConnectionMut;
 use crate::frontend::limits::refusals::LIMIT_REACHED;
-use crate::frontend::limits::shares::Clearance;
 use crate::frontend::request::operation::{Kind, Operation};
 use crate::frontend::request::write_request::WriteRequest;
 use crate::frontend::request::{Stop, require};
-use crate::frontend::{Admission, Effect, Frontend};
+use crate::frontend::{Admission, Effect};
 
 use rights::Rights;
 use size_limits::NearLimits;
@@ -39,6 +40,8 @@ pub(in crate::frontend) type Charges = BTreeMap<Arc<str>, (Arc<Tenant>, u64)>;
 /// A frontend's copy of the tenants, for the writes that take no lock.
 #[derive(Default)]
 pub(in crate::frontend) struct TenantView {
+    /// Has the meters that all frontends share.
+    ensemble: Arc<EnsembleView>,
     tenants: Arc<Tenants>,
     version: u64,
     next_refresh: MonoTime,
@@ -85,7 +88,7 @@ impl Tenancy {
         self.memberships.entry(name.clone()).or_insert_with(|| meters.open(name))
     }
 
-    fn has_place(&self, tenant: &Tenant) -> bool {
+    fn has_slot(&self, tenant: &Tenant) -> bool {
         self.memberships.get(&tenant.name).is_some_and(Membership::is_admitted)
     }
 }
@@ -130,6 +133,14 @@ impl Connection {
 }
 
 impl TenantView {
+    pub(in crate::frontend) fn new(ensemble: Arc<EnsembleView>) -> TenantView {
+        TenantView { ensemble, ..TenantView::default() }
+    }
+
+    fn meters(&self) -> &Meters {
+        &self.ensemble.sharing().meters
+    }
+
     #[inline]
     pub(in crate::frontend) fn applies_to(&self, connection: &Connection) -> bool {
         connection.tenancy.is_some() || !self.tenants.is_empty()
@@ -140,15 +151,14 @@ impl TenantView {
         self.tenants.get(&tenant.name).cloned()
     }
 
-    /// Whether a write stores something in a tenant that is near a size limit.
-    #[inline]
-    fn is_near_size_limit(&self, write: &WriteRequest<'_>) -> bool {
-        self.near_limits.concerns(write, &self.tenants)
-    }
-
     /// Returns whether watches may now belong to other tenants.
     #[inline]
-    pub(super) fn refresh(&mut self, state: &State, admission: &dyn Admission, now: MonoTime) -> bool {
+    pub(in crate::frontend) fn refresh(
+        &mut self,
+        state: &State,
+        admission: &dyn Admission,
+        now: MonoTime,
+    ) -> bool {
         let mut has_new_scopes = false;
         if !Arc::ptr_eq(&self.tenants, state.tenants()) && now >= self.next_refresh && state.is_settled() {
             has_new_scopes = !watch_counts::have_same_scopes(&self.tenants, state.tenants());
@@ -201,19 +211,19 @@ impl TenantView {
         let TenantView { tenants, limited_since, .. } = self;
         let mut tenant =
             tenancy.tenant_of(&String::from_utf8_lossy(first_path(operation.code(), body)), tenants);
-        let mut lacks_place = tenant.is_some_and(|tenant| !tenancy.has_place(tenant));
+        let mut lacks_slot = tenant.is_some_and(|tenant| !tenancy.has_slot(tenant));
         if operation.is(OpCode::Multi)
             && (!limited_since.is_empty() || tenant.is_none() && !tenants.is_empty())
             && let Ok(write) = WriteRequest::decode(operation, body, limits)
         {
             write.for_each(|step| {
                 if let Some(other) = tenancy.tenant_of(step.path(), tenants) {
-                    lacks_place |= !tenancy.has_place(other);
+                    lacks_slot |= !tenancy.has_slot(other);
                     tenant = tenant.or(Some(other));
                 }
             });
         }
-        (tenant.cloned(), lacks_place)
+        (tenant.cloned(), lacks_slot)
     }
 
     /// Returns the tenants of a request, or none if the client lacks the permission for it.
@@ -267,136 +277,107 @@ impl TenantView {
         charges
     }
 
-    fn join(
+    /// Moves a connection to the account of its next request. Returns the tenants in which the session needs a slot first, or `None` if
+    /// that depends on the missing state.
+    pub(in crate::frontend) fn assign(
+        &self,
+        connection: &mut ConnectionMut<'_>,
+        operation: Operation,
+        body: &[u8],
+        limits: Limits,
+        state: Option<&State>,
+    ) -> Option<Charges> {
+        let path = first_path(operation.code(), body);
+        let is_single_read = operation.kind() == Kind::Read && !operation.is_multi_read();
+        let is_exempt = is_single_read && (path.is_empty() || is_system_path(path));
+        let (mut tenant, lacks_slot) = self.classify(connection, operation, body, limits);
+        let mut charges = Charges::new();
+        if lacks_slot && !is_exempt {
+            charges = self.permitted_charges(connection, operation, body, limits, state?);
+            tenant = tenant.filter(|_| !charges.is_empty());
+        }
+        let (Connection { tenancy, holder, peer, .. }, accounts) =
+            (&mut *connection.inner, &mut connection.flow_control.accounts);
+        let current = &mut tenancy.get_or_insert_default().current;
+        let is_same = tenant.as_ref().map(Arc::as_ptr) == current.as_ref().map(Arc::as_ptr);
+        let applies = tenant.is_some() && !is_exempt;
+        if !accounts.covers(holder, path) || !is_same && (applies || !path.is_empty()) {
+            accounts.assign(holder, tenant.as_deref(), peer.ip(), path);
+            *current = tenant;
+        }
+        Some(charges)
+    }
+
+    /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the missing state.
+    pub(in crate::frontend) fn refresh_tenancy(
+        &self,
+        connection: &mut Connection,
+        watches: &WatchTable,
+        state: Option<&State>,
+    ) -> bool {
+        let (tenancy, auth) = (connection.tenancy.get_or_insert_default(), &connection.auth);
+        if tenancy.checked == (self.version, auth.len()) {
+            return true;
+        }
+        let Some(state) = state else { return false };
+        let has_new_identity =
+            std::mem::replace(&mut tenancy.checked, (self.version, auth.len())).1 != auth.len();
+        let own = self.tenants.of_client(auth, connection.peer.ip());
+        let has_same_own = own.map(|own| &own.name) == tenancy.own.as_ref().map(|own| &own.name);
+        tenancy.own = own.cloned();
+        tenancy.memberships.retain(|name, _| self.tenants.get(name).is_some());
+        let may_gain_access =
+            has_new_identity && tenancy.memberships.values().any(Membership::has_uncounted_watches);
+        if !has_same_own || may_gain_access || tenancy.watched != watches.scanned_count(connection.token.id) {
+            self.recount_watches_of(connection, watches, state);
+        }
+        true
+    }
+
+    /// Takes a slot of a tenant for a session. Returns `false` if there is none.
+    ///
+    /// With `state`, a session that has an ephemeral znode in the tenant gets one beyond the limit. Another server has admitted it then,
+    /// and the sessions that have the slots may be waiting for its lock.
+    pub(in crate::frontend) fn join(
         &self,
         connection: &mut Connection,
         tenant: &Tenant,
-        is_exempt: bool,
-        meters: &Meters,
+        state: Option<&State>,
         now: MonoTime,
     ) -> bool {
         let created = connection.tenants_at_creation.0;
         let may_be_member = self.limited_since.get(&tenant.name).is_some_and(|&since| created < since);
-        let applicant = Applicant {
-            session: connection.session.id(),
-            timeout: connection.session.timeout(),
-            may_be_member,
+        let (session, timeout) = (connection.session.id(), connection.session.timeout());
+        let limit = tenant.max_sessions.filter(|_| !connection.is_super());
+        let admit = |tenancy: &mut Tenancy, limit| {
+            let applicant = Applicant { session, timeout, may_be_member };
+            tenancy.membership(&tenant.name, self.meters()).admit(applicant, limit, now)
         };
-        let limit = tenant.max_sessions.filter(|_| !is_exempt && !connection.is_super());
-        connection
-            .tenancy
-            .get_or_insert_default()
-            .membership(&tenant.name, meters)
-            .admit(applicant, limit, now)
-    }
-}
-
-impl Frontend {
-    /// The part of [`clear_request`](Self::clear_request) for ensembles with tenants.
-    pub(in crate::frontend) fn clear_for_tenant(
-        &mut self,
-        id: ConnId,
-        operation: Operation,
-        body: &[u8],
-        state: Option<&State>,
-        now: MonoTime,
-    ) -> Clearance {
-        if !self.refresh_tenancy(id, state) {
-            return Clearance::Wait;
-        }
-        let path = first_path(operation.code(), body);
-        let is_single_read = operation.kind() == Kind::Read && !operation.is_multi_read();
-        let is_exempt = is_single_read && (path.is_empty() || is_system_path(path));
-        let (connection, limits) = (&self.connections[id], self.settings.limits);
-        let (mut tenant, lacks_place) = self.tenants.classify(connection, operation, body, limits);
-        let mut charges = Charges::new();
-        if lacks_place && !is_exempt {
-            let Some(state) = state else { return Clearance::Wait };
-            charges = self.tenants.permitted_charges(connection, operation, body, limits, state);
-            tenant = tenant.filter(|_| !charges.is_empty());
-        }
-        let connection = &mut self.connections[id];
-        let current = &mut connection.tenancy.get_or_insert_default().current;
-        let is_same = tenant.as_ref().map(Arc::as_ptr) == current.as_ref().map(Arc::as_ptr);
-        let applies = tenant.is_some() && !is_exempt;
-        if !self.flow.accounts.covers(&connection.holder, path) || !is_same && (applies || !path.is_empty()) {
-            self.flow.accounts.assign(&mut connection.holder, tenant.as_deref(), connection.peer.ip(), path);
-            *current = tenant;
-        }
-        let has_places = charges.values().all(|(tenant, _)| {
-            self.join_tenant(id, tenant, now)
-                || state.is_some_and(|state| self.join_as_owner(id, tenant, state, now))
-                || self.delay_for_place(id, tenant, now)
-        });
-        if has_places { Clearance::Serve } else { Clearance::Refuse }
-    }
-
-    /// Follows a change of the tenants or of the connection's identities. Returns `false` if that needs the state.
-    fn refresh_tenancy(&mut self, id: ConnId, state: Option<&State>) -> bool {
-        let (connection, TenantView { tenants, version, .. }) = (&mut self.connections[id], &self.tenants);
-        let (tenancy, auth) = (connection.tenancy.get_or_insert_default(), &connection.auth);
-        if tenancy.checked == (*version, auth.len()) {
+        let tenancy = connection.tenancy.get_or_insert_default();
+        if admit(tenancy, limit) {
             return true;
         }
-        if let Some(state) = state {
-            let has_new_identity =
-                std::mem::replace(&mut tenancy.checked, (*version, auth.len())).1 != auth.len();
-            let own = tenants.of_client(auth, connection.peer.ip());
-            let has_same_own = own.map(|own| &own.name) == tenancy.own.as_ref().map(|own| &own.name);
-            tenancy.own = own.cloned();
-            tenancy.memberships.retain(|name, _| tenants.get(name).is_some());
-            let may_gain_access =
-                has_new_identity && tenancy.memberships.values().any(Membership::has_uncounted_watches);
-            if !has_same_own || may_gain_access || tenancy.watched != self.watches.scanned_count(id) {
-                self.recount_watches_of(id, state);
-            }
-        }
-        state.is_some()
-    }
-
-    /// Counts a session for a tenant. Returns `false` if the tenant has too many.
-    pub(in crate::frontend) fn join_tenant(&mut self, id: ConnId, tenant: &Tenant, now: MonoTime) -> bool {
-        self.tenants.join(
-            &mut self.connections[id],
-            tenant,
-            false,
-            &self.settings.ensemble.sharing().meters,
-            now,
-        )
-    }
-
-    /// Counts a session beyond the limit if it has an ephemeral znode in the tenant. Another server has admitted it then, and
-    /// the sessions that have the places may be waiting for its lock.
-    fn join_as_owner(&mut self, id: ConnId, tenant: &Tenant, state: &State, now: MonoTime) -> bool {
-        let connection = &mut self.connections[id];
-        let is_inside = |path: &String| {
-            let found = connection
-                .tenancy
-                .as_ref()
-                .and_then(|tenancy| tenancy.tenant_of(path, &self.tenants.tenants));
-            found.is_some_and(|found| found.name == tenant.name)
-        };
-        state.ephemerals_of(connection.session.id()).iter().any(is_inside)
-            && self.tenants.join(connection, tenant, true, &self.settings.ensemble.sharing().meters, now)
+        let is_inside =
+            |path: &String| tenancy.tenant_of(path, &self.tenants).is_some_and(|it| it.name == tenant.name);
+        state.is_some_and(|state| state.ephemerals_of(session).iter().any(is_inside)) && admit(tenancy, None)
     }
 
     /// Checks the tenants' shares of scarce memory, and for a stock client also their size limits.
     #[inline]
-    pub(in crate::frontend) fn check_tenant_size(
-        &mut self,
-        id: ConnId,
+    pub(in crate::frontend) fn check_size(
+        &self,
+        connection: &mut ConnectionMut<'_>,
         write: &WriteRequest<'_>,
         state: Option<&State>,
     ) -> Result<(), Stop> {
-        let connection = &self.connections[id];
-        if self.tenants.memory.is_scarce()
-            && let Some(tenant) = self.tenants.over_memory_share(write, require(state)?)
+        if self.memory.is_scarce()
+            && let Some(tenant) = self.over_memory_share(write, require(state)?)
             && write.grows(&connection.auth, require(state)?)
         {
-            self.effects.push(Effect::OverMemoryShare(tenant));
+            connection.effects.push(Effect::OverMemoryShare(tenant));
             return Err(Stop::Refuse(LIMIT_REACHED));
         }
-        let is_exceeded = self.tenants.is_near_size_limit(write)
+        let is_exceeded = self.near_limits.concerns(write, &self.tenants)
             && connection.is_stock()
             && !require(state)?.settings().enforce_quota
             && size_limits::would_exceed(write, &connection.auth, require(state)?);

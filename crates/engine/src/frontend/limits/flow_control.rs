@@ -355,7 +355,7 @@ impl FlowControl {
     }
 
     /// Whether any connection but `holder` waits because requests hold too many bytes.
-    pub(super) fn is_request_memory_wanted(
+    pub(in crate::frontend) fn is_request_memory_wanted(
         &self,
         holder: Option<ConnToken>,
         settings: &FrontendSettings,

@@ -7,17 +7,18 @@
 
 use std::sync::Arc;
 
+use ostler_recorder::Recorder;
 use ostler_tree::{State, Tenant};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, keeper};
 
-use crate::ConnId;
-use crate::frontend::Frontend;
-use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
-use crate::frontend::extensions::tenants::write_rate::RateWait;
+use super::handle::ConnectionMut;
+use super::shares::Shares;
+use crate::frontend::connection::Connection;
 use crate::frontend::request::operation::Kind;
-use crate::frontend::request::{ClientRequest, RequestContext};
+use crate::frontend::request::{ClientRequest, Progress};
+use crate::frontend::{Effect, FrontendSettings, FrontendStats};
 
 /// The refusal for lack of disk space or memory. The request was not executed and may be retried.
 pub(in crate::frontend) const RESOURCES_EXHAUSTED: ErrorCode = ErrorCode::ThrottledOp;
@@ -78,13 +79,40 @@ pub(in crate::frontend) enum Delay {
     Refused { since: MonoTime, retry_at: MonoTime },
     /// The first of them exceeds its tenant's write rate.
     ForRate(Box<RateWait>),
-    /// These tenants have no place for the session. The server sets no deadline, because no request of the session can free one.
-    ForPlace(Vec<Arc<Tenant>>),
+    /// These tenants have no slot for the session. The server sets no deadline, because no request of the session can free one.
+    ForSlot { tenants: Vec<Arc<Tenant>>, retry_at: MonoTime },
     /// The first of them is being tried again.
     Retry,
 }
 
+/// The wait of a write that exceeds the rate.
+#[derive(Debug)]
+pub(in crate::frontend) struct RateWait {
+    pub(in crate::frontend) until: MonoTime,
+    /// The verdict at that time.
+    pub(in crate::frontend) then: Progress,
+    pub(in crate::frontend) next_check: MonoTime,
+    /// The definitions under which the write was metered.
+    pub(in crate::frontend) tenants: Vec<Arc<Tenant>>,
+}
+
+impl Delay {
+    /// The interval until the next attempt grows with the delay so far.
+    pub(in crate::frontend) fn refused(since: MonoTime, now: MonoTime) -> Delay {
+        Delay::Refused { since, retry_at: now + (now.since(since) / 8).clamp(RETRY_MS.0, RETRY_MS.1) }
+    }
+
+    pub(in crate::frontend) fn for_slot(tenants: Vec<Arc<Tenant>>, now: MonoTime) -> Delay {
+        Delay::ForSlot { tenants, retry_at: now + RETRY_MS.1 }
+    }
+}
+
 impl Refusals {
+    /// Ends the delay, and returns it.
+    pub(in crate::frontend) fn take_delay(&mut self) -> Delay {
+        std::mem::take(&mut self.delay)
+    }
+
     #[inline]
     pub(in crate::frontend) fn is_delayed(&self) -> bool {
         !matches!(self.delay, Delay::None | Delay::Retry)
@@ -100,10 +128,6 @@ impl Refusals {
             self.delay = Delay::None;
         }
     }
-}
-
-fn next_attempt(since: MonoTime, now: MonoTime) -> MonoTime {
-    now + (now.since(since) / 8).clamp(RETRY_MS.0, RETRY_MS.1)
 }
 
 fn is_refusal(error: ErrorCode) -> bool {
@@ -125,7 +149,7 @@ impl Connection {
         self.error_codes() == ErrorCodes::Stock
     }
 
-    fn deferred_close(&self) -> Option<&ClientRequest<'static>> {
+    pub(in crate::frontend) fn deferred_close(&self) -> Option<&ClientRequest<'static>> {
         self.queue().blocked().rfind(|it| it.kind() != Kind::Ping).filter(|last| last.kind() == Kind::Close)
     }
 
@@ -151,7 +175,7 @@ impl Connection {
         }
     }
 
-    /// Appends an error reply. If the error must be hidden, [`Frontend::answered`] closes the connection instead.
+    /// Appends an error reply. If the error must be hidden, the connection is closed when the reply is counted.
     pub(in crate::frontend) fn reply_error(
         &mut self,
         body: ErrorBody,
@@ -186,158 +210,109 @@ impl Connection {
     }
 }
 
-impl Frontend {
-    /// Whether the request that is being served is delayed instead of being answered with `error`.
-    pub(in crate::frontend) fn may_delay(&self, cx: &RequestContext<'_>, error: ErrorCode) -> bool {
-        let is_brief = error == RESOURCES_EXHAUSTED && self.settings.admission.awaits_space_reports();
-        (is_brief || self.connections[cx.id].must_hide(error)) && cx.pin.is_none()
+/// Delays.
+impl ConnectionMut<'_> {
+    /// Whether a request is delayed instead of being answered with `error`.
+    pub(in crate::frontend) fn may_delay(&self, error: ErrorCode, settings: &FrontendSettings) -> bool {
+        let is_brief = error == RESOURCES_EXHAUSTED && settings.admission.awaits_space_reports();
+        is_brief || self.must_hide(error)
     }
 
-    /// Schedules the next attempt of the request that is being served.
-    pub(in crate::frontend) fn delay(&mut self, cx: &RequestContext<'_>, error: ErrorCode) {
-        let connection = &self.connections[cx.id];
-        if connection.must_hide(error) && !connection.refusals.is_retry() {
-            self.report_delay(cx.id, connection.tenant().filter(|_| error == LIMIT_REACHED).cloned());
+    /// Schedules the next attempt of the request that is being served, which arrived at `since`.
+    pub(in crate::frontend) fn delay(
+        &mut self,
+        error: ErrorCode,
+        since: MonoTime,
+        shares: &mut Shares,
+        now: MonoTime,
+    ) {
+        if self.must_hide(error) && !self.refusals.is_retry() {
+            self.report_delay(self.tenant().filter(|_| error == LIMIT_REACHED).cloned());
         }
-        let retry_at = next_attempt(cx.received, cx.now);
-        self.delay_until(cx.id, Delay::Refused { since: cx.received, retry_at }, retry_at);
+        self.delay_until(Delay::refused(since, now), shares);
     }
 
-    pub(in crate::frontend) fn delay_until(&mut self, id: ConnId, delay: Delay, at: MonoTime) {
-        self.connections[id].refusals.delay = delay;
-        self.wake_at(id, at);
+    /// Continues a delay whose check is still scheduled.
+    pub(in crate::frontend) fn keep_delay(&mut self, delay: Delay) {
+        self.refusals.delay = delay;
+    }
+
+    /// Delays the deferred requests, and schedules the check of that delay.
+    pub(in crate::frontend) fn delay_until(&mut self, delay: Delay, shares: &mut Shares) {
+        match &delay {
+            Delay::Refused { retry_at: at, .. } | Delay::ForSlot { retry_at: at, .. } => {
+                shares.wake_at(self.token, *at)
+            }
+            Delay::ForRate(wait) => shares.wake_at(self.token, wait.next_check),
+            Delay::None | Delay::Retry => {}
+        }
+        self.refusals.delay = delay;
+    }
+
+    /// Delays a stock client's requests until `tenant` has a slot for its session. Returns `false` for other clients.
+    pub(in crate::frontend) fn delay_for_slot(
+        &mut self,
+        tenant: &Arc<Tenant>,
+        shares: &mut Shares,
+        now: MonoTime,
+    ) -> bool {
+        if !self.is_stock() {
+            return false;
+        }
+        match &mut self.refusals.delay {
+            Delay::ForSlot { tenants, .. } if tenants.iter().any(|it| it.name == tenant.name) => return true,
+            Delay::ForSlot { tenants, .. } => tenants.push(tenant.clone()),
+            _ => self.delay_until(Delay::for_slot(vec![tenant.clone()], now), shares),
+        }
+        shares.count_refusal(self);
+        self.report_delay(Some(tenant.clone()));
+        true
+    }
+
+    fn report_delay(&mut self, tenant: Option<Arc<Tenant>>) {
+        let name = tenant.map(|tenant| tenant.name.clone());
+        self.effects.push(Effect::Delayed(self.inner.peer, self.inner.session.id(), name));
     }
 
     /// Counts a request that is refused or delayed for lack of a resource, once for all its attempts.
     pub(in crate::frontend) fn count_shortage(
         &mut self,
-        id: ConnId,
-        request: &ClientRequest<'_>,
+        kind: Kind,
         error: ErrorCode,
+        shares: &mut Shares,
+        stats: &FrontendStats,
+        recorder: &Recorder,
     ) {
-        let connection = &mut self.connections[id];
         if error == LIMIT_REACHED {
-            self.count_refusal(id);
-        } else if error == RESOURCES_EXHAUSTED
-            && request.kind() == Kind::Write
-            && !connection.refusals.is_retry()
-        {
-            self.stats.refused_full.add(1);
-            connection.throttled = connection.throttled.saturating_add(1);
-            connection.record_refused_if_doubled(connection.throttled, &self.settings.recorder);
+            shares.count_refusal(self);
+        } else if error == RESOURCES_EXHAUSTED && kind == Kind::Write && !self.refusals.is_retry() {
+            stats.refused_full.add(1);
+            self.throttled = self.throttled.saturating_add(1);
+            self.record_refused_if_doubled(self.throttled, recorder);
         }
     }
 
-    /// Delays a stock client's requests until `tenant` has a place for its session. Returns `false` for other clients.
-    pub(in crate::frontend) fn delay_for_place(
-        &mut self,
-        id: ConnId,
-        tenant: &Arc<Tenant>,
-        now: MonoTime,
-    ) -> bool {
-        let connection = &mut self.connections[id];
-        if !connection.is_stock() {
-            return false;
-        }
-        match &mut connection.refusals.delay {
-            Delay::ForPlace(tenants) if tenants.iter().any(|it| it.name == tenant.name) => return true,
-            Delay::ForPlace(tenants) => tenants.push(tenant.clone()),
-            delay => {
-                *delay = Delay::ForPlace(vec![tenant.clone()]);
-                self.wake_at(id, now + RETRY_MS.1);
-            }
-        }
-        self.count_refusal(id);
-        self.report_delay(id, Some(tenant.clone()));
-        true
-    }
-
-    fn report_delay(&mut self, id: ConnId, tenant: Option<Arc<Tenant>>) {
-        let (peer, session) = (self.connections[id].peer, self.connections[id].session.id());
-        self.effects.push(crate::frontend::Effect::Delayed(
-            peer,
-            session,
-            tenant.map(|tenant| tenant.name.clone()),
-        ));
-    }
-
-    /// Lets the deferred requests of a connection proceed if their next attempt is due, or gives them up.
-    pub(super) fn retry_delayed(&mut self, id: ConnId, now: MonoTime) {
-        let connection = &self.connections[id];
-        if !connection.refusals.is_delayed() {
-            return;
-        }
-        if let Some(Pause::Closing(end)) = connection.flow.paused()
-            && connection.is_stock()
-            && !connection.queue().has_writes()
-        {
-            // The client, or its proxy, repeats them on another server.
-            return self.close(id, end);
-        }
-        let is_stock = connection.is_stock();
-        if is_stock && (self.must_give_up(connection, now) || self.has_overdue_delete(connection, now)) {
-            return self.give_up(id, now);
-        }
-        // Other shortages depend on the state, so only an attempt shows whether they last.
-        let lacks_log = connection.queue().blocked().next().is_some_and(|first| {
-            first.kind() == Kind::Write && !self.has_log_space(|| first.only_deletes(self.settings.limits))
-        });
-        self.connections[id].refusals.delay = match std::mem::take(&mut self.connections[id].refusals.delay) {
-            Delay::Refused { since, retry_at } if retry_at <= now && is_stock && lacks_log => {
-                let retry_at = next_attempt(since, now);
-                self.wake_at(id, retry_at);
-                Delay::Refused { since, retry_at }
-            }
-            Delay::Refused { retry_at, .. } if retry_at <= now => Delay::Retry,
-            Delay::ForRate(wait) => self.continue_rate_wait(id, wait, now),
-            Delay::ForPlace(tenants) => {
-                // A limit may have been changed or removed.
-                let tenants: Vec<_> =
-                    tenants.iter().filter_map(|tenant| self.tenants.current(tenant)).collect();
-                if tenants.iter().all(|tenant| self.join_tenant(id, tenant, now)) {
-                    Delay::None
-                } else {
-                    self.wake_at(id, now + RETRY_MS.1);
-                    Delay::ForPlace(tenants)
-                }
-            }
-            unchanged => unchanged,
-        };
-    }
-
-    fn must_give_up(&self, connection: &Connection, now: MonoTime) -> bool {
-        let timeout = connection.session.timeout();
+    /// Whether a stock client must lose its connection, because its delayed requests cannot wait any longer.
+    pub(in crate::frontend) fn must_give_up(&self, settings: &FrontendSettings, now: MonoTime) -> bool {
+        let timeout = self.session.timeout();
         // A socket that is not read keeps its session alive, even if the client has died.
-        let is_unread =
-            connection.flow.paused().is_some() && now.since(connection.activity.last_heard()) > timeout;
-        let is_closing = connection.deferred_close().is_some();
+        let is_unread = self.flow.paused().is_some() && now.since(self.activity.last_heard()) > timeout;
+        let is_closing = self.deferred_close().is_some();
         is_unread
-            || self.flow.has_parked_too_much(&connection.flow, &self.settings)
-            || match connection.refusals.delay {
+            || self.has_overdue_delete(settings, now)
+            || self.flow_control.has_parked_too_much(&self.flow, settings)
+            || match self.refusals.delay {
                 Delay::Refused { since, .. } => is_closing || now.since(since) >= timeout * MAX_TIMEOUTS,
-                Delay::ForPlace(_) => is_closing,
+                Delay::ForSlot { .. } => is_closing,
                 Delay::None | Delay::Retry | Delay::ForRate(_) => false,
             }
     }
 
     /// Whether a delete has waited behind a refused request for a timeout. It may be the remedy, and after a reconnect it can come first.
-    fn has_overdue_delete(&self, connection: &Connection, now: MonoTime) -> bool {
-        let is_overdue =
-            |request: &&ClientRequest<'_>| now.since(request.received) >= connection.session.timeout();
-        let mut overdue = connection.queue().blocked().take_while(is_overdue);
-        matches!(connection.refusals.delay, Delay::Refused { .. })
-            && overdue.any(|request| request.only_deletes(self.settings.limits))
-    }
-
-    /// Closes the connection. If the client has asked to close its session, that is done without a reply.
-    fn give_up(&mut self, id: ConnId, now: MonoTime) {
-        let connection = &self.connections[id];
-        // A read-only session has nothing in the log.
-        let close = connection.deferred_close().filter(|_| connection.session.is_attached());
-        if let Some(close) = close.map(|close| close.released(0)) {
-            self.with_state(|frontend, state| frontend.submit_close(id, &close, state, now));
-        }
-        self.connections[id].refusals.has_failed = true;
-        self.close(id, ConnectionEnd::Throttled);
+    fn has_overdue_delete(&self, settings: &FrontendSettings, now: MonoTime) -> bool {
+        let is_overdue = |request: &&ClientRequest<'_>| now.since(request.received) >= self.session.timeout();
+        let mut overdue = self.queue().blocked().take_while(is_overdue);
+        matches!(self.refusals.delay, Delay::Refused { .. })
+            && overdue.any(|request| request.only_deletes(settings.limits))
     }
 }

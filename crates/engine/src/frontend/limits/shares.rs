@@ -2,323 +2,320 @@
 
 use std::collections::BTreeMap;
 
-use ostler_fairness::{FanOut, HeldBack, MAX_WATCHED_PATHS, Ticket, Turns, Waited, WatchedPath, cost};
-use ostler_tree::State;
+use ostler_fairness::{Accounts, FairQueue, FanOut, HeldBack, Ticket, Turns, Waited, cost};
+use ostler_recorder::Recorder;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_wire::{OpCode, first_path};
+use ostler_wire::OpCode;
 
 use super::growth::Cost;
-use crate::frontend::Frontend;
+use super::handle::ConnectionMut;
+use crate::frontend::FrontendSettings;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::connection::heartbeats::REPORT_MS as SAMPLE_MS;
 use crate::frontend::connection::{Connection, Pause};
-use crate::frontend::request::operation::{Kind, Operation};
-use crate::{ConnId, ConnToken};
+use crate::{ConnId, ConnToken, FrontendId};
 
 /// Interval of the load reports.
 const REPORT_MS: Millis = Millis(1_000);
 
-/// The decision about a request that has arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::frontend) enum Clearance {
-    Serve,
-    /// The request stays in the input, and the connection is paused.
-    Wait,
-    /// The session has no place in the request's tenant.
-    Refuse,
-}
-
+/// The schedule of a frontend's reads, and the waits and refusals of its connections since the last report.
+///
+/// `waits` and `refused` contain no removed connection. `wake_ups` may.
 #[derive(Default)]
 pub(in crate::frontend) struct Shares {
-    pub(in crate::frontend) turns: Turns<ConnToken>,
+    turns: Turns<ConnToken>,
     waits: BTreeMap<ConnId, Waited>,
     /// The number of requests that were refused at a limit since the last report. 0 if only earlier ones were refused again.
     refused: BTreeMap<ConnId, u32>,
-    pub(in crate::frontend) held_back: HeldBack,
+    held_back: HeldBack,
     next_report: MonoTime,
-    pub(in crate::frontend) fan_out: FanOut,
+    fan_out: FanOut,
     /// Connections that wait for their tenant's rate or for the retry of a delayed request, by time and serial number.
-    pub(in crate::frontend) wake_ups: BTreeMap<(MonoTime, u64), ConnId>,
+    wake_ups: BTreeMap<(MonoTime, u64), ConnId>,
 }
 
+/// Turns and wake-ups.
 impl Shares {
-    pub(in crate::frontend) fn connection_removed(&mut self, id: ConnId) {
-        self.waits.remove(&id);
+    #[inline]
+    pub(in crate::frontend) fn turns(&self) -> &Turns<ConnToken> {
+        &self.turns
+    }
+
+    /// Starts an iteration's budget.
+    pub(in crate::frontend) fn begin_iteration(&mut self, now: MonoTime) {
+        self.turns.begin_iteration(now);
+    }
+
+    /// Returns the connection whose turn it is, with the start and the length of its wait.
+    pub(in crate::frontend) fn next_turn(&mut self, now: MonoTime) -> Option<(ConnToken, MonoTime, Millis)> {
+        self.turns.next(now)
+    }
+
+    /// Queues a connection for a turn unless it may be served a read now. Returns whether it must wait.
+    #[inline]
+    pub(in crate::frontend) fn wait_for_turn(&mut self, connection: &Connection, now: MonoTime) -> bool {
+        let Connection { token, turn, holder, .. } = connection;
+        let must_wait = !self.turns.may_read(token.serial, turn);
+        if must_wait {
+            self.turns.wait(token.serial, turn, holder.class(), *token, now);
+        }
+        must_wait
+    }
+
+    /// Like [`wait_for_turn`](Self::wait_for_turn), for a request that is still in the input.
+    #[inline]
+    pub(in crate::frontend) fn pause_for_turn(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        now: MonoTime,
+    ) -> bool {
+        let must_wait = self.wait_for_turn(connection, now);
+        if must_wait {
+            connection.pause(Pause::Share);
+        }
+        must_wait
+    }
+
+    /// Like [`pause_for_turn`](Self::pause_for_turn), for a ping, an authentication or a close. They wait only if they are large or many.
+    pub(in crate::frontend) fn pause_control(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        bytes: usize,
+        now: MonoTime,
+    ) -> bool {
+        if let Some(cost) = self.turns.count_control(connection.token.serial, cost::of_control(bytes)) {
+            connection.select_account(b"");
+            if self.pause_for_turn(connection, now) {
+                return true;
+            }
+            self.charge_read(connection, cost, now);
+        }
+        false
+    }
+
+    pub(in crate::frontend) fn wake_at(&mut self, token: ConnToken, at: MonoTime) {
+        self.wake_ups.insert((at, token.serial), token.id);
     }
 
     pub(in crate::frontend) fn next_wake_up(&self) -> MonoTime {
         self.wake_ups.first_key_value().map_or(MonoTime::MAX, |(&(at, _), _)| at)
     }
+
+    /// Removes and returns a connection whose wake-up is due.
+    #[inline]
+    pub(in crate::frontend) fn pop_due(&mut self, now: MonoTime) -> Option<ConnToken> {
+        let ((_, serial), id) = self.wake_ups.first_entry().filter(|it| it.key().0 <= now)?.remove_entry();
+        Some(ConnToken { id, serial })
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(in crate::frontend) fn leak_check(&self) -> [(&'static str, usize); 2] {
+        [
+            ("connections that wait for a turn", usize::from(self.turns.has_waiting())),
+            ("connections that wait for a rate or a retry", self.wake_ups.len()),
+        ]
+    }
 }
 
-impl Frontend {
-    /// The schedule of reads, which also determines how many sockets an iteration should serve.
+impl ConnectionMut<'_> {
+    /// Moves the connection to the account of its address and a path, unless its current account covers the path.
     #[inline]
-    pub fn turns(&self) -> &Turns<ConnToken> {
-        &self.shares.turns
+    pub(in crate::frontend) fn select_account(&mut self, path: &[u8]) {
+        let Connection { holder, peer, .. } = self.inner;
+        if !self.flow_control.accounts.covers(holder, path) {
+            self.flow_control.accounts.assign(holder, None, peer.ip(), path);
+        }
     }
+}
 
-    /// Returns a hash of the class of a connection's latest request.
+/// Charges.
+impl Shares {
+    /// The watchers of popular paths, from which the events of a write are estimated.
     #[inline]
-    pub fn client_hash(&self, id: ConnId) -> u64 {
-        self.connections.get(id).map(|it| it.holder.class()).map_or(0, |class| class.group ^ class.member)
+    pub(in crate::frontend) fn fan_out(&self) -> &FanOut {
+        &self.fan_out
     }
 
-    /// Classifies the request at the front of a connection's input, and decides whether it is handled now. Every request
-    /// passes here, a streamed one with the start of its body. Without `state`, a request that depends on it gets
-    /// [`Clearance::Wait`], and must be cleared again with it.
-    #[inline(always)]
-    pub(in crate::frontend) fn clear_request(
-        &mut self,
-        id: ConnId,
-        operation: Operation,
-        body: &[u8],
-        state: Option<&State>,
-        now: MonoTime,
-    ) -> Clearance {
-        let writes = match operation.kind() {
-            Kind::Read => false,
-            Kind::Write => true,
-            _ => return self.clear_control(id, cost::of_control(body.len()), now),
-        };
-        if self.connections[id].turn.follows_refusal() && self.pause_for_turn(id, now) {
-            return Clearance::Wait;
-        }
-        self.connections[id].turn.begin_request(body.len());
-        if self.tenants.applies_to(&self.connections[id]) {
-            let clearance = self.clear_for_tenant(id, operation, body, state, now);
-            if clearance != Clearance::Serve {
-                return clearance;
-            }
-        } else {
-            self.select_account(id, first_path(operation.code(), body));
-        }
-        if !writes && !self.connections[id].must_defer(operation, Kind::Read) && self.pause_for_turn(id, now)
-        {
-            return Clearance::Wait;
-        }
-        if !writes && cost::of_paths(body.len()) > 0 {
-            self.charge_read(id, cost::of_paths(body.len()), now);
-        }
-        Clearance::Serve
-    }
-
-    /// Moves a connection to the account of its address and a path, unless its current account covers the path.
     #[inline]
-    fn select_account(&mut self, id: ConnId, path: &[u8]) {
-        let Connection { holder, peer, .. } = &mut self.connections[id];
-        if !self.flow.accounts.covers(holder, path) {
-            self.flow.accounts.assign(holder, None, peer.ip(), path);
-        }
-    }
-
-    /// Pings, authentication and closes wait only if they are large or many.
-    fn clear_control(&mut self, id: ConnId, cost: u64, now: MonoTime) -> Clearance {
-        if let Some(cost) = self.shares.turns.count_control(self.connections[id].token.serial, cost) {
-            self.select_account(id, b"");
-            if self.pause_for_turn(id, now) {
-                return Clearance::Wait;
-            }
-            self.charge_read(id, cost, now);
-        }
-        Clearance::Serve
+    pub(in crate::frontend) fn refresh_fan_out(&mut self, settings: &FrontendSettings) {
+        settings.ensemble.sharing().fan_out.refresh(&mut self.fan_out);
     }
 
     /// Charges a connection for deciding or answering a refusal.
-    pub(in crate::frontend) fn charge_refusal(&mut self, id: ConnId, now: MonoTime) {
-        let Connection { token, turn, .. } = &mut self.connections[id];
-        if let Some(cost) = self.shares.turns.count_refusal(token.serial, turn) {
-            self.charge_read(id, cost, now);
-        }
-    }
-
-    /// Like [`wait_for_turn`](Self::wait_for_turn), for a request that is still in the input.
-    #[inline]
-    fn pause_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let must_wait = self.wait_for_turn(id, now);
-        if must_wait {
-            handle!(self, id).pause(Pause::Share);
-        }
-        must_wait
-    }
-
-    /// Queues a connection for a turn unless it may be served a read now. Returns whether it must wait.
-    #[inline]
-    pub(in crate::frontend) fn wait_for_turn(&mut self, id: ConnId, now: MonoTime) -> bool {
-        let Connection { token, turn, holder, .. } = &self.connections[id];
-        let must_wait = !self.shares.turns.may_read(token.serial, turn);
-        if must_wait {
-            self.shares.turns.wait(token.serial, turn, holder.class(), *token, now);
-        }
-        must_wait
-    }
-
-    /// Starts an iteration's budget, and serves the connections whose turn it is.
-    pub(in crate::frontend) fn serve_turns(&mut self, now: MonoTime) {
-        self.shares.turns.begin_iteration(now);
-        while let Some((token, since, waited)) = self.shares.turns.next(now) {
-            if self.connections.is_open(token) {
-                self.count_wait(token.id, waited, Millis::ZERO);
-                self.connections[token.id].continue_backlog(since, now);
-                self.connections[token.id].turn.grant();
-                handle!(self, token.id).make_runnable();
-                self.resume(now);
-                if let Some(Connection { turn, flow, .. }) = self.connections.get_mut(token.id)
-                    && flow.paused() != Some(Pause::Capacity)
-                {
-                    turn.revoke();
-                }
-            }
-        }
-    }
-
-    pub(in crate::frontend) fn wake_at(&mut self, id: ConnId, at: MonoTime) {
-        self.shares.wake_ups.insert((at, self.connections[id].token.serial), id);
-    }
-
-    /// Resumes the connections whose wake-up is due.
-    pub(in crate::frontend) fn wake_due(&mut self, now: MonoTime) {
-        while self.shares.next_wake_up() <= now
-            && let Some(((_, serial), id)) = self.shares.wake_ups.pop_first()
-        {
-            if self.connections.is_open(ConnToken { id, serial }) {
-                self.retry_delayed(id, now);
-                handle!(self, id).make_runnable();
-                self.resume(now);
-            }
+    pub(in crate::frontend) fn charge_refusal(&mut self, connection: &mut ConnectionMut<'_>, now: MonoTime) {
+        if let Some(cost) = self.turns.count_refusal(connection.token.serial, &mut connection.turn) {
+            self.charge_read(connection, cost, now);
         }
     }
 
     /// Charges a connection for the reply to a read.
     #[inline]
-    pub(in crate::frontend) fn charge_reply(&mut self, id: ConnId, op: OpCode, bytes: usize, now: MonoTime) {
-        self.flow.accounts.count(&self.connections[id].holder, |load| {
+    pub(in crate::frontend) fn charge_reply(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        op: OpCode,
+        bytes: usize,
+        now: MonoTime,
+    ) {
+        connection.flow_control.accounts.count(&connection.inner.holder, |load| {
             load.reads += 1;
             load.read_bytes += bytes as u64;
         });
-        self.charge_read(id, cost::of_read(bytes, op != OpCode::GetData), now);
+        self.charge_read(connection, cost::of_read(bytes, op != OpCode::GetData), now);
     }
 
     /// Charges a connection for the znodes that a read has counted.
     #[inline(always)]
-    pub(in crate::frontend) fn charge_visits(&mut self, id: ConnId, znodes: usize, now: MonoTime) {
+    pub(in crate::frontend) fn charge_visits(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        znodes: usize,
+        now: MonoTime,
+    ) {
         if znodes > 0 {
-            self.charge_read(id, cost::of_visits(znodes), now);
+            self.charge_read(connection, cost::of_visits(znodes), now);
         }
     }
 
     #[inline(always)]
-    pub(super) fn charge_read(&mut self, id: ConnId, cost: u64, now: MonoTime) {
-        let connection = &mut self.connections[id];
-        self.flow.accounts.count(&connection.holder, |load| load.read_cost += cost);
-        self.shares.turns.charge(&mut connection.turn, connection.holder.class(), cost, now);
-    }
-
-    /// Gives the command at offset `before` a ticket for the leader's schedule.
-    pub(in crate::frontend) fn charge_write(
+    pub(in crate::frontend) fn charge_read(
         &mut self,
-        id: ConnId,
-        before: usize,
-        Cost { znodes, acls, events, .. }: Cost,
+        connection: &mut ConnectionMut<'_>,
+        cost: u64,
         now: MonoTime,
     ) {
-        let (connection, range) = (&mut self.connections[id], before..self.commands.len());
-        let cost = cost::of_write(range.len(), znodes) + cost::of_acls(acls) + cost::of_events(events);
-        self.flow.accounts.count(&connection.holder, |load| {
+        let Connection { holder, turn, .. } = connection.inner;
+        connection.flow_control.accounts.count(holder, |load| load.read_cost += cost);
+        self.turns.charge(turn, holder.class(), cost, now);
+    }
+
+    /// Charges a connection for a command of `bytes`, and returns its ticket for the leader's schedule.
+    #[inline]
+    pub(in crate::frontend) fn charge_write(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        bytes: usize,
+        Cost { znodes, acls, events, .. }: Cost,
+        now: MonoTime,
+    ) -> Ticket {
+        let Connection { holder, turn, session, .. } = connection.inner;
+        let cost = cost::of_write(bytes, znodes) + cost::of_acls(acls) + cost::of_events(events);
+        connection.flow_control.accounts.count(holder, |load| {
             load.writes += 1;
-            load.write_bytes += range.len() as u64;
+            load.write_bytes += bytes as u64;
             load.write_cost += cost;
         });
-        let (stream, class) = (connection.session.id().0.cast_unsigned(), connection.holder.class());
-        self.shares.turns.charge(&mut connection.turn, class, 0, now);
+        let (stream, class) = (session.id().0.cast_unsigned(), holder.class());
+        self.turns.charge(turn, class, 0, now);
         let [cost, event_cost] = [cost, cost::of_events(events)].map(|it| it.try_into().unwrap_or(u32::MAX));
-        self.commands.tickets.add(range, Ticket { stream, class, cost, event_cost });
+        Ticket { stream, class, cost, event_cost }
     }
+}
 
-    /// Publishes the paths with many persistent watchers.
-    #[inline]
-    pub(in crate::frontend) fn publish_popular_paths(&mut self, now: MonoTime) {
-        if let Some(paths) = self.watches.take_popular(MAX_WATCHED_PATHS, WatchedPath::new, now) {
-            self.settings.ensemble.sharing().fan_out.set_local(self.id.0, paths);
-        }
-    }
-
-    pub(in crate::frontend) fn count_wait(&mut self, id: ConnId, for_share: Millis, for_limit: Millis) {
+/// Reports.
+impl Shares {
+    pub(in crate::frontend) fn count_wait(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        for_share: Millis,
+        for_limit: Millis,
+    ) {
         if for_share + for_limit > Millis::ZERO {
-            let waits = self.shares.waits.entry(id).or_default();
+            let waits = self.waits.entry(connection.token.id).or_default();
             waits.for_share += for_share;
             waits.for_limit += for_limit;
-            self.flow.accounts.count(&self.connections[id].holder, |load| {
+            connection.flow_control.accounts.count(&connection.inner.holder, |load| {
                 load.share_wait_ms += for_share.get();
                 load.limit_wait_ms += for_limit.get();
             });
         }
     }
 
-    pub(in crate::frontend) fn count_refusal(&mut self, id: ConnId) {
-        let Connection { holder, refusals, .. } = &self.connections[id];
-        self.flow.accounts.count(holder, |load| load.refused += u64::from(!refusals.is_retry()));
-        *self.shares.refused.entry(id).or_default() += u32::from(!refusals.is_retry());
+    /// Counts the wait of a connection's write in the leader's schedule.
+    pub(in crate::frontend) fn count_held_back(
+        &mut self,
+        connection: &mut ConnectionMut<'_>,
+        waited: Millis,
+        now: MonoTime,
+    ) {
+        self.held_back.record(connection.holder.class(), waited, now);
+        self.count_wait(connection, waited, Millis::ZERO);
     }
 
-    fn sample_backlogs(&mut self, now: MonoTime) {
-        let reads =
-            Some(&self.long_replies.queued).filter(|it| self.turns().is_contended() && !it.is_empty());
-        if !self.shares.held_back.refresh(now) && reads.is_none() {
+    pub(in crate::frontend) fn count_refusal(&mut self, connection: &mut ConnectionMut<'_>) {
+        let Connection { holder, refusals, token, .. } = connection.inner;
+        connection
+            .flow_control
+            .accounts
+            .count(holder, |load| load.refused += u64::from(!refusals.is_retry()));
+        *self.refused.entry(token.id).or_default() += u32::from(!refusals.is_retry());
+    }
+
+    /// Counts one interval of waiting for the connections with a backlog. `long_reads` are the long replies that have not started.
+    pub(in crate::frontend) fn sample_backlogs<T>(
+        &mut self,
+        connections: &Connections,
+        long_reads: &FairQueue<T>,
+        now: MonoTime,
+    ) {
+        let reads = Some(long_reads).filter(|it| self.turns.is_contended() && !it.is_empty());
+        if !self.held_back.refresh(now) && reads.is_none() {
             return;
         }
-        for Connection { flow, token, holder, .. } in self.connections.iter() {
+        for Connection { flow, token, holder, .. } in connections.iter() {
             let has_writes = matches!(flow.paused(), Some(Pause::Capacity | Pause::Input))
                 || flow.queue().oldest_write().is_some_and(|(_, write)| now >= write.received + SAMPLE_MS);
             let has_read = reads.is_some_and(|reads| reads.has_stream(token.serial));
-            if has_read || has_writes && self.shares.held_back.contains(holder.class()) {
-                self.shares.waits.entry(token.id).or_default().backlog += SAMPLE_MS;
+            if has_read || has_writes && self.held_back.contains(holder.class()) {
+                self.waits.entry(token.id).or_default().backlog += SAMPLE_MS;
             }
         }
     }
 
+    pub(in crate::frontend) fn connection_removed(
+        &mut self,
+        connection: &Connection,
+        recorder: &Recorder,
+        now: MonoTime,
+    ) {
+        self.report_refused(connection, recorder, now);
+        self.waits.remove(&connection.token.id);
+    }
+
     /// Tells the flight recorder of a connection's requests that were refused at a limit since the last report.
-    pub(in crate::frontend) fn report_refused(&mut self, id: ConnId, now: MonoTime) {
-        if let Some(requests) = self.shares.refused.remove(&id) {
-            let connection = &self.connections[id];
+    fn report_refused(&mut self, connection: &Connection, recorder: &Recorder, now: MonoTime) {
+        if let Some(requests) = self.refused.remove(&connection.token.id) {
             let tenant = connection.tenant().map(|tenant| &*tenant.name);
-            self.settings.recorder.limit_reached(connection.session.id(), tenant, requests, now);
+            recorder.limit_reached(connection.session.id(), tenant, requests, now);
         }
     }
 
     /// Reports the load of the clients, and the sessions that have waited for most of the interval.
-    pub(in crate::frontend) fn report_load(&mut self, now: MonoTime) {
-        self.sample_backlogs(now);
-        if now < self.shares.next_report {
+    pub(in crate::frontend) fn report_load(
+        &mut self,
+        frontend: FrontendId,
+        connections: &Connections,
+        accounts: &mut Accounts,
+        settings: &FrontendSettings,
+        now: MonoTime,
+    ) {
+        if now < self.next_report {
             return;
         }
-        self.shares.next_report = now + REPORT_MS;
-        while let Some((&id, _)) = self.shares.refused.first_key_value() {
-            self.report_refused(id, now);
+        self.next_report = now + REPORT_MS;
+        while let Some((&id, _)) = self.refused.first_key_value() {
+            self.report_refused(&connections[id], &settings.recorder, now);
         }
-        for (id, waits) in std::mem::take(&mut self.shares.waits) {
-            let (connection, waited) = (&self.connections[id], waits.total());
-            self.flow.accounts.count(&connection.holder, |it| it.share_wait_ms += waits.only_sampled().get());
+        for (id, waits) in std::mem::take(&mut self.waits) {
+            let (connection, waited) = (&connections[id], waits.total());
+            accounts.count(&connection.holder, |it| it.share_wait_ms += waits.only_sampled().get());
             if waited >= REPORT_MS / 2 {
-                self.flow.accounts.count_slowed(&connection.holder);
+                accounts.count_slowed(&connection.holder);
                 let tenant = connection.tenant().map(|tenant| &*tenant.name);
                 let by_limit = waits.for_limit > waited / 2;
-                self.settings.recorder.slowed(connection.session.id(), tenant, by_limit, waited, now);
+                settings.recorder.slowed(connection.session.id(), tenant, by_limit, waited, now);
             }
         }
-        self.settings.ensemble.sharing().load.record(self.id.0, self.flow.accounts.take_report(), now);
-    }
-
-    /// Lets connections that have long waited for capacity be read once more, for the pings that may overtake.
-    pub(in crate::frontend) fn poll_for_pings(&mut self, now: MonoTime) {
-        let is_due = |&id: &ConnId| {
-            let connection = &self.connections[id];
-            connection.flow.paused() == Some(Pause::Capacity)
-                && connection.buffered() == 0
-                && now.since(connection.activity.last_heard()) > connection.session.timeout() / 6
-        };
-        for id in self.flow.paused().iter().copied().filter(is_due).collect::<Vec<_>>() {
-            self.flow.resume(&mut self.connections, id, now);
-            self.effects.push(crate::frontend::Effect::Resume(id));
-        }
+        settings.ensemble.sharing().load.record(frontend.0, accounts.take_report(), now);
     }
 }

@@ -268,7 +268,7 @@ impl Frontend {
         let was_sending = matches!(active.stage, Stage::Sending { .. });
         let counted = active.cursor.counted();
         let progress = self.build_part(&mut active, state, now);
-        self.charge_visits(id, active.cursor.counted() - counted, now);
+        self.shares.charge_visits(handle!(self, id), active.cursor.counted() - counted, now);
         // A client may reject the reply as soon as it has read the length.
         if !was_sending
             && let (Ok(Progress::Done { bytes }), _) | (_, Stage::Sending { bytes }) =

@@ -11,7 +11,7 @@ use ostler_wire::keeper::{
 use crate::frontend::FrontendSettings;
 
 /// The parent, which does not exist.
-pub(in crate::frontend::extensions) const ROOT: &str = "/keeper";
+pub(super) const ROOT: &str = "/keeper";
 /// The API version for clients that predate the feature flags. It allows filtered lists and multiRead.
 const VERSION: &str = "2";
 

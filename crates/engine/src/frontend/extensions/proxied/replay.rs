@@ -129,7 +129,7 @@ impl Frontend {
     }
 
     /// Serves one step, or defers it if it needs more than this iteration.
-    pub(in crate::frontend::extensions) fn serve_replay(
+    pub(in crate::frontend) fn serve_replay(
         &mut self,
         cx: RequestContext<'_>,
         step: ReplayStep,
@@ -309,7 +309,7 @@ impl Frontend {
     }
 
     /// Keeps the positions of idle connections within the history.
-    pub(in crate::frontend::extensions) fn notify_idle_connections(&mut self, now: MonoTime) {
+    pub(in crate::frontend) fn notify_idle_connections(&mut self, now: MonoTime) {
         if self.proxies.has_connections && self.heartbeats.is_report_due(now) {
             self.with_state(|frontend, state| frontend.notify_if_due(state, now));
         }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use ostler_fairness::{Membership, Meters};
+use ostler_fairness::Membership;
 use ostler_tree::{State, Tenant, Tenants};
 use ostler_types::threshold::scaled;
-use ostler_types::time::MonoTime;
-use ostler_types::{AuthId, Perms, WatcherKind};
+use ostler_types::{Perms, WatcherKind};
+use ostler_watches::WatchTable;
 
 use super::rights::Rights;
-use super::{Tenancy, is_system_path};
-use crate::ConnId;
-use crate::frontend::Frontend;
+use super::{Tenancy, TenantView, is_system_path};
 use crate::frontend::connection::Connection;
+use crate::frontend::connection::connections::Connections;
+use crate::frontend::request::RequestContext;
 
 /// Number of watches that are counted anew in one step.
 const RECOUNT_STEP: usize = 4_096;
@@ -22,26 +22,10 @@ impl Tenancy {
         self.tenant_of(path, tenants).filter(|_| !is_system_path(path.as_bytes()))
     }
 
-    fn add_watches(
-        &mut self,
-        (path, change): (&str, i64),
-        (tenants, meters): (&Tenants, &Meters),
-        is_permitted: impl FnOnce() -> bool,
-    ) {
-        if let Some(name) = self.tenant_of_watch(path, tenants).map(|tenant| tenant.name.clone()) {
-            self.membership(&name, meters).add_watches(change, is_permitted);
-        }
-    }
-
     fn clear_watches(&mut self) {
         self.memberships.values_mut().for_each(Membership::clear_watches);
         self.watched = 0;
     }
-}
-
-/// Whether a client would get the events of a watch at `path`.
-fn may_watch(state: &State, auth: &[AuthId], path: &str) -> bool {
-    Rights { state, auth }.permits(path, Perms::READ)
 }
 
 /// Whether each watch belongs to the same tenant under both sets of definitions.
@@ -52,79 +36,102 @@ pub(super) fn have_same_scopes(one: &Tenants, other: &Tenants) -> bool {
     one.iter().map(scope).eq(other.iter().map(scope))
 }
 
-impl Frontend {
+impl TenantView {
     /// Starts to count all watches anew, because they may belong to other tenants.
     #[cold]
-    pub(in crate::frontend) fn begin_watch_recount(&mut self, state: &State) {
-        self.watches.begin_rescan();
-        for id in self.connection_ids() {
-            self.connections[id].tenancy.iter_mut().for_each(|tenancy| tenancy.clear_watches());
-            if self.watches.paths_of(id) > 0 {
-                self.refresh_tenancy(id, Some(state));
+    pub(in crate::frontend) fn begin_recount(
+        &self,
+        connections: &mut Connections,
+        watches: &mut WatchTable,
+        state: &State,
+    ) {
+        watches.begin_rescan();
+        for connection in connections.iter_mut() {
+            connection.tenancy.iter_mut().for_each(|tenancy| tenancy.clear_watches());
+            if watches.paths_of(connection.token.id) > 0 {
+                self.refresh_tenancy(connection, watches, Some(state));
             }
         }
-        self.continue_watch_recount(state);
+        self.continue_recount(connections, watches, state);
     }
 
-    pub(in crate::frontend) fn continue_watch_recount(&mut self, state: &State) {
-        let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
-        self.watches.continue_rescan(scaled(RECOUNT_STEP), |id, path| {
-            if let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) {
+    pub(in crate::frontend) fn continue_recount(
+        &self,
+        connections: &mut Connections,
+        watches: &mut WatchTable,
+        state: &State,
+    ) {
+        watches.continue_rescan(scaled(RECOUNT_STEP), |id, path| {
+            if let Some(Connection { tenancy: Some(tenancy), auth, .. }) = connections.get_mut(id) {
                 tenancy.watched += 1;
-                tenancy.add_watches((path, 1), tenants, || may_watch(state, auth, path));
+                self.add_watches(tenancy, path, 1, Rights { state, auth });
             }
         });
     }
 
     /// Counts the watches of one connection anew.
-    pub(super) fn recount_watches_of(&mut self, id: ConnId, state: &State) {
-        let Connection { tenancy: Some(tenancy), auth, .. } = &mut self.connections[id] else { return };
-        let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
+    pub(super) fn recount_watches_of(
+        &self,
+        connection: &mut Connection,
+        watches: &WatchTable,
+        state: &State,
+    ) {
+        let Connection { tenancy: Some(tenancy), auth, token, .. } = connection else { return };
         tenancy.clear_watches();
-        tenancy.watched = self.watches.scanned_count(id);
-        for path in self.watches.scanned_paths(id) {
-            tenancy.add_watches((&path, 1), tenants, || may_watch(state, auth, &path));
+        tenancy.watched = watches.scanned_count(token.id);
+        for path in watches.scanned_paths(token.id) {
+            self.add_watches(tenancy, &path, 1, Rights { state, auth });
         }
     }
 
     /// Whether a watch at `path` would exceed the limit of its tenant. `new` counts the limited watches of the same request.
     pub(in crate::frontend) fn exceeds_watch_limit(
         &self,
-        id: ConnId,
+        connection: &Connection,
+        watches: &WatchTable,
         path: &str,
         new: &mut u64,
-        state: &State,
-        now: MonoTime,
+        cx: &RequestContext<'_>,
     ) -> bool {
-        let connection = &self.connections[id];
         let Some(tenancy) = &connection.tenancy else { return false };
-        let tenant = tenancy.tenant_of_watch(path, &self.tenants.tenants);
+        let tenant = tenancy.tenant_of_watch(path, &self.tenants);
         let Some((tenant, limit)) = tenant.and_then(|tenant| Some((tenant, tenant.max_watches?))) else {
             return false;
         };
         if connection.is_super()
             || connection.is_proxied() && connection.is_replaying()
-            || self.watches.holds(id, path, WatcherKind::Any)
+            || watches.holds(cx.id, path, WatcherKind::Any)
             || !tenancy.memberships.get(&tenant.name).is_some_and(Membership::counts_watches)
-                && !may_watch(state, &connection.auth, path)
+                && !(Rights { state: cx.state, auth: &connection.auth }).permits(path, Perms::READ)
         {
             return false;
         }
         *new += 1;
-        self.settings.ensemble.sharing().tenant_use(&tenant.name, now).watches + *new > limit
+        self.ensemble.sharing().tenant_use(&tenant.name, cx.now).watches + *new > limit
     }
 
     /// Updates the tenant's count after a connection's watch at `path` may have been set or removed.
     #[inline]
-    pub(in crate::frontend) fn count_watch(&mut self, id: ConnId, path: &str, state: &State) {
-        let Some(Connection { tenancy: Some(tenancy), auth, .. }) = self.connections.get_mut(id) else {
-            return;
-        };
-        let watched = self.watches.scanned_count(id);
+    pub(in crate::frontend) fn count_watch(
+        &self,
+        connection: &mut Connection,
+        watches: &WatchTable,
+        path: &str,
+        state: &State,
+    ) {
+        let Connection { tenancy: Some(tenancy), auth, token, .. } = connection else { return };
+        let watched = watches.scanned_count(token.id);
         let change = watched as i64 - std::mem::replace(&mut tenancy.watched, watched) as i64;
         if change != 0 {
-            let tenants = (&*self.tenants.tenants, &self.settings.ensemble.sharing().meters);
-            tenancy.add_watches((path, change), tenants, || may_watch(state, auth, path));
+            self.add_watches(tenancy, path, change, Rights { state, auth });
+        }
+    }
+
+    fn add_watches(&self, tenancy: &mut Tenancy, path: &str, change: i64, rights: Rights<'_>) {
+        if let Some(name) = tenancy.tenant_of_watch(path, &self.tenants).map(|tenant| tenant.name.clone()) {
+            tenancy
+                .membership(&name, self.meters())
+                .add_watches(change, || rights.permits(path, Perms::READ));
         }
     }
 }

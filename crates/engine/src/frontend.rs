@@ -1,26 +1,23 @@
 //! Serves the client connections of one I/O thread: handshakes, request ordering, reads and watches.
 //!
-//! [`Frontend`] coordinates four parts. Each has private state, on the connections too, and documents its invariants:
+//! The first six folders hold *parts*. A part has private state, on the connections too, and never names [`Frontend`]. It receives what
+//! it needs as arguments: a connection or its [handle](limits::handle), the settings, and the replicated state. It returns a decision, or
+//! what it has written. The other modules are methods of [`Frontend`] that coordinate the parts.
 //!
-//! * [`Connections`] is the connection table, indexed by id and by session.
-//! * [`FlowControl`] counts requests and bytes, and pauses and resumes connections.
-//! * [`Barriers`] tracks the connections that wait for the state to advance.
-//! * [`Heartbeats`] collects client activity for the core.
+//! A folder imports only from those above it, with the exceptions that `testing/house` lists.
 //!
-//! The code is grouped by job. A folder imports only from those above it, with the exceptions that `testing/house` lists. Methods of
-//! [`Frontend`] need no import, and are called in both directions.
-//!
-//! | Folder | Job |
-//! |---|---|
-//! | [`request`] | decodes, classifies and queues requests |
-//! | [`connection`] | holds the state of connections |
-//! | [`stats`] | measures and reports |
-//! | [`limits`] | decides who waits or is refused when a resource is short |
-//! | [`session`] | opens, authenticates and ends sessions |
-//! | [`extensions`] | adds what ZooKeeper does not have: Keeper's clients, proxies, the virtual subtree, tenants |
-//! | [`read`] | answers reads and sets watches |
-//! | [`write`](mod@write) | admits writes to the log |
-//! | [`dispatch`] | takes requests from the input, orders them, and turns applied writes into replies and events |
+//! | Module | Job | Parts |
+//! |---|---|---|
+//! | [`request`] | decodes, classifies and queues requests | `Decoder`, `RequestQueue` |
+//! | [`connection`] | holds the state of connections | `SessionState`, [`Connections`], [`Barriers`], [`Heartbeats`] |
+//! | [`stats`] | measures and reports | `UntimedReplies`, [`PathSampler`] |
+//! | [`limits`] | decides who waits or is refused when a resource is short | [`FlowControl`], `Shares`, `Refusals`, [`Ceilings`] |
+//! | [`session`] | opens, authenticates and ends sessions | `handshake`, `Login`, `LeaseChecks`, `ReadOnly`, [`Assessment`] |
+//! | [`extensions`] | adds what ZooKeeper does not have | [`KeeperSupport`], [`Proxies`], `records`, `TenantView` |
+//! | [`lock`] | takes the state's lock and drains the inbox | |
+//! | [`read`] | answers reads and sets watches | |
+//! | [`write`](mod@write) | admits writes to the log | |
+//! | [`dispatch`] | takes requests from the input, orders them, and turns applied writes into replies and events | |
 
 /// Returns the [handle](limits::handle) of a frontend's connection. Unlike a method, this leaves the frontend's other fields unborrowed.
 macro_rules! handle {
@@ -213,11 +210,11 @@ pub enum Effect {
     Probe(ConnId),
     /// A four-letter word with the bytes that followed it, and its sender. Reply with [`Frontend::answer_text`].
     Text(ConnToken, Vec<u8>, IpAddr),
-    /// An administrator calls the HTTP API. Reply with [`Frontend::answer_snapshot`].
+    /// An administrator calls the HTTP API. Reply with [`Frontend::answer_delegated`].
     Api(Box<ApiRequest>),
-    /// An administrator requests the [connected clients](Recorder::open_connections). Reply with [`Frontend::answer_snapshot`].
+    /// An administrator requests the [connected clients](Recorder::open_connections). Reply with [`Frontend::answer_delegated`].
     Connections { connection: ConnToken, is_healthy: bool },
-    /// A client requests a snapshot of this server. Reply with [`Frontend::answer_snapshot`].
+    /// A client requests a snapshot of this server. Reply with [`Frontend::answer_delegated`].
     Snapshot(ConnToken, SnapshotRead),
     /// A SASL step that may block on files or the network. Reply with [`Frontend::answer_login`].
     Login(LoginStep),
@@ -327,6 +324,13 @@ impl Frontend {
         }
     }
 
+    /// Replaces the default, with which the ensemble has no identity and no tickets are issued.
+    #[must_use]
+    pub fn with_proxy_support(mut self, proxy_support: Arc<ProxySupport>) -> Frontend {
+        self.proxies = Proxies::new(proxy_support);
+        self
+    }
+
     /// Registers a newly accepted connection.
     pub fn open(&mut self, peer: SocketAddr, now: MonoTime) -> ConnId {
         let id = self.connections.insert(peer, self.settings.sessionless_timeout_ms, now);
@@ -341,6 +345,11 @@ impl Frontend {
         let id = self.open(peer, now);
         self.connections[id].is_linearizable = true;
         id
+    }
+
+    /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.
+    pub fn restrict_to_moves(&mut self, id: ConnId) {
+        self.connections[id].proxy.mark_surplus();
     }
 
     /// Records that a connection uses TLS, for its [statistics](ConnectionInfo).
@@ -563,25 +572,6 @@ impl Frontend {
         })
     }
 
-    /// Sends the response to a four-letter word and closes the connection.
-    pub fn answer_text(&mut self, connection: ConnToken, text: &[u8]) {
-        if self.connections.is_current(connection) {
-            self.connections[connection.id].output.bytes().extend_from_slice(text);
-            self.close(connection.id, ConnectionEnd::TextAnswered);
-        }
-    }
-
-    /// Sends a part of the response to a four-letter word, which [`answer_text`](Self::answer_text) ends. Returns the number
-    /// of unsent bytes, or `None` if the connection has closed.
-    pub fn answer_text_part(&mut self, connection: ConnToken, text: &[u8]) -> Option<usize> {
-        if !self.connections.is_open(connection) {
-            return None;
-        }
-        self.connections[connection.id].output.bytes().extend_from_slice(text);
-        handle!(self, connection.id).flush();
-        Some(self.connections[connection.id].output.len())
-    }
-
     /// Returns the statistics of every connection, in one step however many they are.
     pub fn connection_info(&self, now: MonoTime) -> Vec<ConnectionInfo> {
         self.connection_page(ConnId(0), usize::MAX, now).0
@@ -671,7 +661,7 @@ impl Frontend {
 
     /// Returns the ids of all connections.
     pub fn connection_ids(&self) -> Vec<ConnId> {
-        self.connections.iter().map(|connection| connection.token.id).collect()
+        self.connections.ids_where(|_| true)
     }
 
     /// Stops accepting requests. Each connection closes once its outstanding requests are answered. Partially received

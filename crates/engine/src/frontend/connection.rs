@@ -1,6 +1,6 @@
 //! One client connection, and the parts of the frontend that track all of them: the table, the barriers and the heartbeats.
 //!
-//! This folder may use `request`, and never calls the `Frontend`. It names types of later folders only for the state that they keep in a
+//! This folder may use `request`. It names types of later folders only for the state that they keep in a
 //! [`Connection`].
 
 pub(super) mod barriers;
@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 use ostler_fairness::{Holder, Turn};
 use ostler_recorder::Recorder;
+use ostler_tree::acl::AclList;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{AuthId, SessionId, WriteId, Xid, Zxid};
+use ostler_types::{AuthId, EventType, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::keeper::Transport;
 use ostler_wire::{OpCode, in_doubt};
 
@@ -239,6 +240,16 @@ impl Connection {
         self.auth = all.into();
         true
     }
+}
+
+/// The event of a triggered watch.
+#[derive(Clone, Copy)]
+pub(super) struct Event<'a> {
+    pub(super) zxid: Zxid,
+    pub(super) kind: EventType,
+    pub(super) path: &'a str,
+    /// The ACL of the znode, or `None` if all may read it.
+    pub(super) acl: Option<&'a AclList>,
 }
 
 /// A closed connection, for the server's log.

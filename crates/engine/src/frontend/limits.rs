@@ -1,6 +1,6 @@
 //! Decides who waits, is refused or is disconnected when memory, disk space or the frontend's time is short.
 //!
-//! This folder may use `request`, `connection` and `stats`. It pauses, resumes and closes connections. The limits that an operator
+//! This folder may use `request`, `connection` and `stats`. It pauses and closes a connection through its [`handle`]. The limits that an operator
 //! sets for a tenant are in `extensions`.
 
 pub(super) mod ceiling;

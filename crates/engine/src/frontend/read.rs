@@ -14,6 +14,7 @@ pub(super) mod list_cache;
 pub(super) mod long_reply;
 mod outline;
 mod pipelined_reads;
+mod replay;
 pub(super) mod set_watches;
 mod source;
 
@@ -24,11 +25,12 @@ use ostler_watches::Modes;
 use ostler_wire::keeper::{Read, ReplyForm};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
+use super::extensions::records::reads::{self, Served};
 use super::extensions::records::{is_record, is_record_read};
 use super::limits::ceiling::may_refuse_watches;
 use super::limits::refusals::{ErrorBody, LIMIT_REACHED, RESOURCES_EXHAUSTED};
 use super::request::request_queue::Wait;
-use super::request::{ClientRequest, Progress, RequestContext, Stop};
+use super::request::{ClientRequest, Progress, Reply, RequestContext, Stop};
 use super::stats::incidents::{self, LARGE_REPLY_BYTES};
 use super::{ConnectionEnd, Frontend};
 use crate::ConnId;
@@ -65,7 +67,7 @@ impl Frontend {
             return Err(Stop::Wait(Wait::OutputBudget));
         }
         if connection.is_replaying()
-            && let Some(pin) = self.replay_pin(cx, request)?
+            && let Some(pin) = connection.replay_pin(cx, request, self.settings.limits)?
         {
             return Ok(Some(pin));
         }
@@ -166,9 +168,14 @@ impl Frontend {
         let (bytes, connection) = (self.part_bytes(), &mut self.connections[cx.id]);
         let source = Source::new(cx, &self.settings, &connection.auth, request, ReplyForm::Single);
         let may_share = connection.can_share_output() && connection.output.reserved() == 0;
-        let output = (&mut connection.output, may_share);
-        let Some(length) = ReadCursor::reply_from_cache(&source, cx.xid, output, &mut self.lists, bytes)
-        else {
+        let Some(length) = ReadCursor::reply_from_cache(
+            &source,
+            cx.xid,
+            &mut connection.output,
+            may_share,
+            &mut self.lists,
+            bytes,
+        ) else {
             return Err(long_reply(&self.settings));
         };
         self.set_watch(cx, watching, Ok(()));
@@ -263,6 +270,22 @@ impl Frontend {
         Ok(())
     }
 
+    /// Serves a read of the virtual subtree.
+    #[cold]
+    fn serve_record(&mut self, cx: &RequestContext<'_>, request: &ClientRequest<'_>) -> Result<(), Stop> {
+        match reads::serve(
+            &mut self.connections[cx.id],
+            &self.settings,
+            &mut self.history_budget,
+            cx,
+            request,
+        )? {
+            Served::Reply(result) => self.answer_read(cx, request, result),
+            Served::Replay(step) => self.serve_replay(cx, step)?,
+        }
+        Ok(())
+    }
+
     /// Waits for a partially applied command, unless the read `is_unaffected`. A pin is never within a command.
     #[inline]
     fn require_settled(
@@ -305,7 +328,7 @@ impl Frontend {
 
     /// Completes a read whose reply is in the output, or whose error is not yet.
     #[inline(always)]
-    pub(super) fn answer_read(
+    fn answer_read(
         &mut self,
         cx: &RequestContext<'_>,
         request: &ClientRequest<'_>,
@@ -335,7 +358,8 @@ impl Frontend {
                 cx.now,
             );
         }
-        self.answered_with(cx.id, (op, bytes), cx.xid, cx.view.zxid(), cx.received, cx.now);
+        let reply = Reply { op, xid: cx.xid, zxid: cx.view.zxid(), received: cx.received, bytes };
+        self.answered_with(cx.id, reply, cx.now);
     }
 
     /// Sets the watches of a request. The connection must have the events up to the view of `cx`, and no later ones.

@@ -1,6 +1,6 @@
 //! A client's request, from its arrival to its reply: how it is decoded, classified and queued.
 //!
-//! This folder holds data, and touches neither the `Frontend` nor a connection. It names types of later folders only where a request
+//! This folder holds data, and touches no connection. It names types of later folders only where a request
 //! carries them, in [`Body`] and [`Stop`].
 
 pub(super) mod decoder;
@@ -13,12 +13,11 @@ use std::ops::Deref;
 
 use ostler_tree::{Pin, State, View};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, Xid};
+use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::Reads;
 use ostler_wire::{Limits, OpCode};
 
 use super::Drained;
-use super::extensions::records::snapshots::SnapshotRead;
 use super::read::Outline;
 use super::read::long_reply::LongRequest;
 use crate::ConnId;
@@ -75,8 +74,6 @@ pub(super) enum Stop {
     NeedsState,
     /// The reply must be [built in parts](super::read::long_reply).
     LongReply(Box<Outline>),
-    /// The server provides the reply.
-    Snapshot(SnapshotRead),
     /// The server provides the reply, as the result of this effect. The box keeps this type small.
     Delegate(Box<super::Effect>),
 }
@@ -95,6 +92,16 @@ pub(super) struct RequestContext<'s> {
     pub(super) now: MonoTime,
     /// Only the constructors can make a context.
     _sealed: (),
+}
+
+/// A reply that has been added to the output.
+pub(super) struct Reply {
+    pub(super) op: OpCode,
+    pub(super) xid: Xid,
+    pub(super) zxid: Zxid,
+    /// Time at which its request was read.
+    pub(super) received: MonoTime,
+    pub(super) bytes: usize,
 }
 
 /// Returns the state for a check that needs it.

@@ -1,6 +1,7 @@
 //! The session of a connection: the handshake, authentication, the serving lease, read-only sessions, and why a session was lost.
 //!
-//! This folder may use `request`, `connection`, `stats` and `limits`. It sets the phase, session and identities of a connection.
+//! This folder may use `request`, `connection`, `stats` and `limits`. The stages of a session, and the rule for serving it, are in
+//! [`session_state`](super::connection::session_state).
 
 pub(super) mod assessment;
 pub(super) mod credentials;

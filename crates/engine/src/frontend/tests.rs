@@ -10,7 +10,11 @@ mod read_only;
 mod reporting;
 mod writes;
 
-use super::{Admission, CHILDREN_AT_ONCE, Connection, ConnectionEnd, Frontend, FrontendSettings};
+use super::connection::session_state::Connecting;
+use super::limits::handle::ConnectionMut;
+use super::{
+    Admission, CHILDREN_AT_ONCE, Connection, ConnectionEnd, Effect, FlowControl, Frontend, FrontendSettings,
+};
 use crate::audit::{Audit, AuditEntry, AuditResult};
 use crate::auth::hash_secret;
 use crate::replica::Handshake;
@@ -112,6 +116,42 @@ pub(super) fn settings() -> FrontendSettings {
 /// Returns a connection that belongs to no frontend.
 pub(super) fn connection() -> Connection {
     Connection::new(ConnToken { id: ConnId(0), serial: 1 }, "127.0.0.1:1".parse().unwrap(), START)
+}
+
+/// The owner of a [`ConnectionMut`] outside a frontend.
+pub(super) struct Lone {
+    pub(super) connection: Connection,
+    flow: FlowControl,
+    pub(super) effects: Vec<Effect>,
+}
+
+impl Lone {
+    /// Returns a connection that has attached S at START.
+    pub(super) fn attached() -> Lone {
+        let mut connection = connection();
+        connection.session.submit(connecting(S));
+        connection.session.attach(S, Generation(1));
+        Lone { connection, flow: FlowControl::default(), effects: Vec::new() }
+    }
+
+    pub(super) fn handle(&mut self) -> ConnectionMut<'_> {
+        let Lone { connection: inner, flow: flow_control, effects } = self;
+        ConnectionMut { inner, flow_control, effects, published: Zxid::ZERO }
+    }
+}
+
+/// Returns a request that arrives at START with the secret of S.
+pub(super) fn connecting(session: SessionId) -> Connecting {
+    Connecting {
+        session,
+        received: START,
+        secret: Some([9; 16]),
+        offered: None,
+        timeout_ms: TIMEOUT_MS,
+        requested_ms: TIMEOUT_MS,
+        last_zxid_seen: Zxid::ZERO,
+        read_only: None,
+    }
 }
 
 fn frontend() -> (Frontend, Arc<Inbox>) {

@@ -62,7 +62,9 @@ impl Frontend {
         let (start, write_id) = (self.commands.len(), self.assign_sequence(id));
         match action {
             None => self.push_write(id, write_id, request, &mut write),
-            Some(action) => self.push_records_write(id, write_id, request, action),
+            Some(action) => {
+                action.push(write_id, request, &self.connections[id], &self.settings, &mut self.commands)
+            }
         }
         // The size of the command in the log: the request's body and the connection's identities.
         let logged = self.commands.len() - start;

@@ -174,9 +174,9 @@ fn a_snapshot_is_sent_in_order_and_only_to_the_super_user() {
     let (frontend, token, read) = world.snapshot_reads.remove(0);
     assert_eq!(read, SnapshotRead::New);
     let now = world.now;
-    world.frontends[frontend].answer_snapshot(token, Ok(b"told".to_vec()), now);
+    world.frontends[frontend].answer_delegated(token, Ok(b"told".to_vec()), now);
     // A surplus result is ignored.
-    world.frontends[frontend].answer_snapshot(token, Ok(b"again".to_vec()), now);
+    world.frontends[frontend].answer_delegated(token, Ok(b"again".to_vec()), now);
     world.settle();
     let frames = world.frames(super_user);
     assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [1, 2, 3, -2]);
@@ -188,7 +188,7 @@ fn a_snapshot_is_sent_in_order_and_only_to_the_super_user() {
     world.cut(super_user);
     world.settle();
     let next = connect_as(&mut world, b"super:admin");
-    world.frontends[frontend].answer_snapshot(token, Err(ErrorCode::ThrottledOp), now);
+    world.frontends[frontend].answer_delegated(token, Err(ErrorCode::ThrottledOp), now);
     world.settle();
     assert!(world.frames(next).is_empty(), "the slot has a new user");
     assert_eq!(world.stats[frontend].outstanding.get(), 0);

@@ -629,7 +629,7 @@ impl World {
                     Effect::Api(_) => unreachable!("no client calls the API"),
                     Effect::Connections { connection, is_healthy } => {
                         let clients = self.recorder.open_connections().report(&self.state.read(), is_healthy);
-                        self.frontends[index].answer_snapshot(connection, Ok(clients.to_json()), now);
+                        self.frontends[index].answer_delegated(connection, Ok(clients.to_json()), now);
                     }
                     Effect::Text(token, ..) => self.frontends[index].answer_text(token, b"answer"),
                     Effect::Snapshot(token, read) => self.snapshot_reads.push((index, token, read)),

@@ -377,7 +377,7 @@ impl Worker {
                 Ok(WorkerMessage::Answer(token, text)) => self.frontend.answer_text(token, &text),
                 Ok(WorkerMessage::Login(answer)) => self.frontend.answer_login(answer, now),
                 Ok(WorkerMessage::Snapshot(token, answer)) => {
-                    self.frontend.answer_snapshot(token, answer, now)
+                    self.frontend.answer_delegated(token, answer, now)
                 }
                 // The requester may have timed out, so send errors are ignored.
                 Ok(WorkerMessage::Watches(reply)) => {

@@ -93,6 +93,10 @@ impl Connections {
         self.table.iter().map(|(_, connection)| connection)
     }
 
+    pub(in crate::frontend) fn ids_where(&self, is_wanted: impl Fn(&Connection) -> bool) -> Vec<ConnId> {
+        self.iter().filter(|it| is_wanted(it)).map(|it| it.token.id).collect()
+    }
+
     /// Includes ids that are not in use.
     pub(in crate::frontend) fn possible_ids_from(&self, first: ConnId) -> impl Iterator<Item = ConnId> {
         (first.0..self.table.capacity() as u32).map(ConnId)

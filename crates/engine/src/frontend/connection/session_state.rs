@@ -321,25 +321,11 @@ impl SessionState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    // The timeout of these requests is 6 s, so their lease lasts 2 s.
+    use crate::frontend::tests::{S, START, connecting as request};
 
-    const START: MonoTime = MonoTime(1_000_000);
-    const S: SessionId = SessionId(7);
     const LEASE_OVER: Service = Service::Close(ConnectionEnd::LeaseOver);
     const TIMED_OUT: Service = Service::Close(ConnectionEnd::TimedOut);
-
-    /// A request with a timeout of 6 s, whose lease lasts 2 s.
-    fn request(session: SessionId) -> Connecting {
-        Connecting {
-            session,
-            received: START,
-            secret: None,
-            offered: None,
-            timeout_ms: 6_000,
-            requested_ms: 6_000,
-            last_zxid_seen: Zxid::ZERO,
-            read_only: None,
-        }
-    }
 
     fn after(transition: impl FnOnce(&mut SessionState)) -> SessionState {
         let mut state = SessionState::default();

@@ -36,7 +36,7 @@ impl Frontend {
             Verdict::Accepted(token) => (None, token),
             Verdict::LoggedIn { user, token } => {
                 self.old_logins.invalidate();
-                self.report_login(id, user.as_deref());
+                self.proxies.report_login(&mut self.connections[id], user.as_deref(), &self.settings.auth);
                 (None, token)
             }
             Verdict::Failed { error, failure } => {

@@ -23,13 +23,7 @@ impl Frontend {
         self.connections.get(id).is_some_and(|connection| connection.session.submitted().is_some())
     }
 
-    pub(in crate::frontend) fn handle_connect(
-        &mut self,
-        id: ConnId,
-        payload: &[u8],
-        state: &State,
-        now: MonoTime,
-    ) {
+    pub(super) fn handle_connect(&mut self, id: ConnId, payload: &[u8], state: &State, now: MonoTime) {
         let Ok(decoded) = ConnectRequest::decode(payload) else {
             return self.close(id, ConnectionEnd::BadHandshake);
         };
@@ -37,7 +31,7 @@ impl Frontend {
         let hello = Hello::find(payload);
         let is_move = request.is_resume() && hello.is_some_and(|hello| hello.moved.is_some());
         if self.connections[id].proxy.is_surplus() && !is_move {
-            return self.refuse_surplus(id);
+            return handle!(self, id).refuse_surplus(&*self.settings.admission);
         }
         self.count_received(id);
         self.stats.connect_requests.add(1);
@@ -54,9 +48,19 @@ impl Frontend {
             Some(refusal) => return self.continue_handshake(id, request, refusal, state),
             None => self.lease_checks.cover(request.timeout_ms),
         }
-        match hello.map(|hello| self.accept_hello(id, (hello, Fence::find(payload)), request.session)) {
-            Some(Err(end @ ConnectionEnd::AuthFailed)) => return self.refuse_move(id, end, None),
+        let accept = |hello| {
+            self.proxies.accept_hello(
+                connection,
+                &self.settings,
+                hello,
+                Fence::find(payload),
+                request.session,
+            )
+        };
+        match hello.map(accept) {
+            Some(Err(end @ ConnectionEnd::AuthFailed)) => return handle!(self, id).refuse_move(end, None),
             Some(Err(end)) => return self.close(id, end),
+            Some(Ok(())) if hello.is_some_and(|it| !it.ticket.is_empty()) => self.old_logins.invalidate(),
             Some(Ok(())) | None => {}
         }
         let has_memory = |settings: &_| self.ceilings.admits_session(settings, state);
@@ -93,7 +97,7 @@ impl Frontend {
                 recorder.client_ahead(session, generation, connection.peer, timeout_ms, received);
                 self.close(id, ConnectionEnd::ClientAhead);
             }
-            Decision::Fenced => self.refuse_fence(id, request.last_zxid_seen, state),
+            Decision::Fenced => handle!(self, id).refuse_fence(request.last_zxid_seen, state),
             Decision::LoginOverdue => {
                 audit::failed_login(
                     &self.connections[id],
@@ -170,7 +174,7 @@ impl Frontend {
         .encode(connection.output.bytes());
         connection.output.skip_translation();
         self.heartbeats.renew_session(connection, &self.settings.lease, now);
-        self.welcome_proxy(id, start, state);
+        self.proxies.welcome(connection, &self.settings, start, state);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, request.received, now);
         let opened =

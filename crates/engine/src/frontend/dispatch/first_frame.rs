@@ -9,6 +9,7 @@ use ostler_wire::{frame, inquiry, keeper};
 
 use crate::ConnId;
 use crate::frontend::connection::ConnectionEnd;
+use crate::frontend::extensions::proxied::inquiry::answer_inquiry;
 use crate::frontend::{Effect, Frontend};
 
 /// Largest ConnectRequest accepted: the record is 45 bytes with a 16-byte password.
@@ -45,7 +46,8 @@ impl Frontend {
             return Some(rest.len());
         }
         if rest.starts_with(STATUS_REQUEST) {
-            self.answer_status(id, state, now);
+            self.proxies.write_status(&mut self.connections[id], &self.settings, state, now);
+            handle!(self, id).flush();
             return Some(STATUS_REQUEST.len());
         }
         if rest.starts_with(host_report::PREFIX) {
@@ -61,13 +63,14 @@ impl Frontend {
             return Some(xid_report::BYTES);
         }
         if rest.starts_with(inquiry::PREFIX) {
-            return self.take_inquiry(id, rest, state, now);
+            return answer_inquiry(handle!(self, id), &self.settings, rest, state, now);
         }
         match keeper::Handshake::scan(rest) {
             keeper::Handshake::Other => {}
             keeper::Handshake::Partial => return None,
             keeper::Handshake::Whole { dialect, request, len } => {
-                self.handle_keeper_handshake(id, dialect, &request, &rest[len..], state, now);
+                self.connections[id].begin_transport(dialect, &rest[len..]);
+                self.handle_connect(id, &request, state, now);
                 return Some(rest.len());
             }
         }
@@ -87,7 +90,7 @@ impl Frontend {
 
     fn take_four_letter_word(&mut self, id: ConnId, bytes: Vec<u8>) {
         if self.connections[id].proxy.is_surplus() {
-            return self.refuse_surplus(id);
+            return handle!(self, id).refuse_surplus(&*self.settings.admission);
         }
         let connection = &mut self.connections[id];
         connection.session.begin_text();

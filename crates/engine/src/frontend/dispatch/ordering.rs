@@ -232,8 +232,10 @@ impl Frontend {
         let (id, connection, shares) = (cx.id, handle!(self, cx.id), &mut self.shares);
         let wait = match stop {
             Stop::LongReply(outline) => return self.begin_long_reply(cx, request, *outline),
-            Stop::Snapshot(read) => return self.fetch_snapshot(id, &request, read),
-            Stop::Delegate(effect) => return self.delegate(id, &request, *effect),
+            Stop::Delegate(effect) => {
+                connection.update_queue(|queue| queue.begin_reply(request.released(0), Wait::Delegated));
+                return self.effects.push(*effect);
+            }
             Stop::NeedsState => unreachable!("the attempt had the state"),
             Stop::Wait(wait) => wait,
             Stop::Refuse(error) if cx.pin.is_none() && connection.may_delay(error, &self.settings) => {

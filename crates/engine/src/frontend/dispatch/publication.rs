@@ -1,23 +1,24 @@
 //! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
 
-use ostler_tree::acl::AclList;
 use ostler_tree::{Change, EndCause, MultiResult, OpResult, State, Verdict};
 use ostler_types::time::MonoTime;
-use ostler_types::{ErrorCode, EventType, Perms, SessionId, WriteId, Xid, Zxid};
+use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use crate::codec::command::CommandBuffer;
 use crate::codec::reply::{encode_result, to_restore_result};
 use crate::disconnect::Disconnect;
 use crate::frontend::Frontend;
+use crate::frontend::connection::Event;
 use crate::frontend::connection::{ConnectionEnd, Pause};
 use crate::frontend::limits::refusals::{ErrorBody, ErrorCodes, LIMIT_REACHED};
 use crate::frontend::read::set_watches::CATCH_UP_ZXID;
-use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::request_queue::{RequestQueue, Wait};
+use crate::frontend::request::{ClientRequest, Reply};
 use crate::frontend::session::assessment::Assessor;
 use crate::frontend::session::handshake;
+use crate::replica::end_of_replaced;
 use crate::shared::inbox::Published;
 use crate::{ConnId, ConnToken};
 
@@ -115,7 +116,10 @@ impl Frontend {
                 }
             }
             Published::ProgramStarted { session, generation } => {
-                self.program_started(session, generation, state);
+                // A session that still has a connection belongs to another process with the same name, and is kept.
+                if self.connections.of_session(session).is_none() {
+                    self.commands.push_command(&end_of_replaced(session, generation, state));
+                }
             }
             Published::Waited(session, waited) => {
                 if let Some(id) = self.connections.of_session(session) {
@@ -162,19 +166,19 @@ impl Frontend {
                 }
             }
             let acl = Some(&change.acl).filter(|acl| !acl.allows(Perms::READ, &[]));
+            let event = Event { zxid: change.zxid, kind: change.event, path: &change.path, acl };
             for id in notified.drain(..) {
-                self.send_event(id, (change.zxid, change.event, &change.path), acl, state, now);
+                self.send_event(id, event, state, now);
             }
         }
         self.notified = notified;
     }
 
-    /// Sends the event of a triggered watch, if `acl` lets the connection read the znode. `None` stands for one that is open to all.
+    /// Sends the event of a triggered watch, if the connection may read the znode.
     pub(in crate::frontend) fn send_event(
         &mut self,
         id: ConnId,
-        (zxid, event, path): (Zxid, EventType, &str),
-        acl: Option<&AclList>,
+        Event { zxid, kind, path, acl }: Event<'_>,
         state: &State,
         now: MonoTime,
     ) {
@@ -192,12 +196,12 @@ impl Frontend {
             return;
         }
         let zxid = if connection.decoder.is_restoring_watches() { CATCH_UP_ZXID } else { zxid };
-        event::encode(connection.output.bytes(), zxid, event, path);
+        event::encode(connection.output.bytes(), zxid, kind, path);
         connection.stats.sent += 1;
         self.stats.sent.add(1);
         let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
         self.stats.record_frame(bytes, now);
-        if self.flow.admit_event(connection, bytes, (&self.settings, connections)) {
+        if self.flow.admit_event(connection, bytes, connections, &self.settings) {
             handle!(self, id).flush();
         } else {
             // The client restores its watches when it reconnects.
@@ -318,17 +322,14 @@ impl Frontend {
     ) {
         let connection = &self.connections[id];
         let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
-        self.answered_with(id, (op, bytes), xid, zxid, received, now);
+        self.answered_with(id, Reply { op, xid, zxid, received, bytes }, now);
     }
 
     /// Like [`answered`](Self::answered), for a reply of known length that may be partly sent already.
     pub(in crate::frontend) fn answered_with(
         &mut self,
         id: ConnId,
-        (op, bytes): (OpCode, usize),
-        xid: Xid,
-        zxid: Zxid,
-        received: MonoTime,
+        Reply { op, xid, zxid, received, bytes }: Reply,
         now: MonoTime,
     ) {
         if self.connections[id].refusals.has_failed {

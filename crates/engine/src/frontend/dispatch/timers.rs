@@ -36,8 +36,7 @@ impl Frontend {
                 it.tenants.continue_recount(&mut it.connections, &mut it.watches, state)
             });
         }
-        self.notify_idle_connections(now);
-        self.tick_proxies(now);
+        self.send_notices(now);
         for &(token, deadline) in self.disconnects.open(&self.connections) {
             handle!(self, token.id).stop_reading(ConnectionEnd::Rebalanced);
             if now >= deadline {

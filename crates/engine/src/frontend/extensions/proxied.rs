@@ -4,7 +4,7 @@
 //! passes frames to its client only up to a progress notice. Each change of that state therefore has its notice in the one function
 //! that makes the change.
 
-mod inquiry;
+pub(in crate::frontend) mod inquiry;
 mod replay;
 mod tickets;
 
@@ -21,12 +21,13 @@ use ostler_wire::proxy::{
     Hello, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits, WatchModes, Welcome,
 };
 
-use crate::ConnId;
-use crate::frontend::Frontend;
 use crate::frontend::connection::{Connection, ConnectionEnd};
+use crate::frontend::limits::handle::ConnectionMut;
 use crate::frontend::session::login::{self, Login};
 use crate::frontend::stats::audit;
+use crate::frontend::{Admission, FrontendSettings};
 use crate::peer::BOUND_TICKETS_VERSION;
+use crate::{AuthSettings, EnsembleView};
 
 use replay::Replay;
 pub use tickets::{Authenticator, Mac};
@@ -34,6 +35,10 @@ use tickets::{Grant, Tickets};
 
 /// A proxy whose requests wait gets a progress notice at least this often, so that it can tell a slow server from a dead connection.
 const KEEPALIVE_INTERVAL: Millis = Millis(250);
+/// Idle connections with watches get a progress notice after the history has advanced by this fraction of its limit.
+const NOTICES_PER_HISTORY: usize = 8;
+/// They also get one at this interval if the history has advanced by this many bytes, which keeps their replays short.
+const PERIODIC_NOTICE: (Millis, u64) = (Millis(1_000), 256 << 10);
 
 /// The data that the frontends of one server share for proxies.
 #[derive(Default)]
@@ -71,14 +76,6 @@ pub(in crate::frontend) struct Proxies {
     last_notice: (MonoTime, u64),
 }
 
-impl Proxies {
-    /// Replaces this frontend's part of the session count.
-    pub(in crate::frontend) fn count_sessions(&mut self, sessions: usize) {
-        let counted = std::mem::replace(&mut self.counted_sessions, sessions);
-        self.support.sessions.fetch_add(sessions.wrapping_sub(counted), Ordering::Relaxed);
-    }
-}
-
 /// The state of a connection that a proxy may use before it has a session.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct ProxyPeer {
@@ -97,6 +94,10 @@ impl ProxyPeer {
     /// Whether the connection exceeds the limit for its address.
     pub(in crate::frontend) fn is_surplus(&self) -> bool {
         self.is_surplus
+    }
+
+    pub(in crate::frontend) fn mark_surplus(&mut self) {
+        self.is_surplus = true;
     }
 
     /// Returns whether the peer has requested the status since the last call.
@@ -215,44 +216,119 @@ impl Connection {
     }
 }
 
-impl Frontend {
-    /// Replaces the default, with which the ensemble has no identity and no tickets are issued.
-    #[must_use]
-    pub fn with_proxy_support(mut self, proxy_support: Arc<ProxySupport>) -> Frontend {
-        self.proxies.support = proxy_support;
-        self
+impl ConnectionMut<'_> {
+    /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
+    /// An older proxy takes that for an expired session. It closes its client at once, which can then log in again.
+    pub(in crate::frontend) fn refuse_move(&mut self, end: ConnectionEnd, reason: Option<&str>) {
+        let reason = reason.unwrap_or(ENDS[end_index(end)]).into();
+        Notice::Closing { reason }.encode(self.output.bytes());
+        self.close(end);
+    }
+
+    /// Refuses a fence. Snapshots do not mark fenced moves, so only a server with the history since `position` can blame another connection.
+    pub(in crate::frontend) fn refuse_fence(&mut self, position: Zxid, state: &State) {
+        let reason = (state.history_floor() > position).then_some(UNVERIFIED_REASON);
+        self.refuse_move(ConnectionEnd::AttachLost, reason);
+    }
+
+    pub(in crate::frontend) fn refuse_surplus(&mut self, admission: &dyn Admission) {
+        admission.surplus_refused(self.peer);
+        self.close(ConnectionEnd::Throttled);
+    }
+
+    /// Sends a proxy a notice without effect, ahead of a long reply. A progress notice there would cover the watches of its read.
+    pub(in crate::frontend) fn send_empty_notice(&mut self) {
+        if self.is_proxied() && self.end.is_none() && !self.output.has_unsent() {
+            Notice::Unwatched { modes: WatchModes::default(), path: "".into() }.encode(self.output.front());
+            self.flush();
+        }
+    }
+}
+
+/// Handshakes and logins.
+impl Proxies {
+    pub(in crate::frontend) fn new(support: Arc<ProxySupport>) -> Proxies {
+        Proxies { support, ..Proxies::default() }
+    }
+
+    pub(in crate::frontend) fn ensemble(&self) -> u64 {
+        self.support.ensemble
+    }
+
+    /// Replaces this frontend's part of the session count.
+    pub(in crate::frontend) fn count_sessions(&mut self, sessions: usize) {
+        let counted = std::mem::replace(&mut self.counted_sessions, sessions);
+        self.support.sessions.fetch_add(sessions.wrapping_sub(counted), Ordering::Relaxed);
+    }
+
+    /// Appends the response to a proxy's status request. The connection stays without a session.
+    pub(in crate::frontend) fn write_status(
+        &self,
+        connection: &mut Connection,
+        settings: &FrontendSettings,
+        state: &State,
+        now: MonoTime,
+    ) {
+        let membership = state.membership();
+        let members = membership.members.iter().filter(|_| settings.auth.required.is_empty());
+        let members = members.map(|(&slot, member)| {
+            let (host, port) = member.spec.client_endpoint().unwrap_or((&member.spec.addresses[0].host, 0));
+            MemberAddress { server: membership.id_of(slot), host: host.to_owned(), port }
+        });
+        let status = Status {
+            ensemble: self.support.ensemble,
+            server: settings.server,
+            is_serving: settings.lease.holds_for_all(now),
+            has_history: state.history_limits().bytes > 0,
+            sessions: u32::try_from(self.support.sessions.load(Ordering::Relaxed)).unwrap_or(u32::MAX),
+            members: members.collect(),
+        };
+        (connection.proxy.has_requested_status, connection.proxy.polls_status) = (true, true);
+        settings.recorder.polled(connection.peer, now);
+        let own = membership.slot_of(settings.server).and_then(|slot| membership.members.get(&slot));
+        let voters = membership.members.values().filter(|member| member.spec.votes()).count();
+        let mut details = StatusDetails::default();
+        details.voters = u8::try_from(voters.max(1)).unwrap_or(u8::MAX);
+        details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
+        let spare = settings.admission.note_proxy(connection.peer.ip());
+        details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
+        let degradation = settings.ensemble.degradation();
+        (details.takes_host_reports, details.takes_xid_reports) = (true, true);
+        details.is_degraded = degradation.is_some();
+        if let Some(crate::Degradation::Link(delay)) = degradation {
+            details.link_delay_ms = delay.get().try_into().unwrap_or(u32::MAX);
+        }
+        let start = connection.output.bytes().len();
+        status.encode(connection.output.bytes());
+        details.append_to(connection.output.bytes(), start);
     }
 
     /// Applies a proxy's extension of the ConnectRequest for `session`. Fails if this server cannot continue that session.
     pub(in crate::frontend) fn accept_hello(
         &mut self,
-        id: ConnId,
-        (hello, fence): (Hello<'_>, Option<Fence>),
+        connection: &mut Connection,
+        settings: &FrontendSettings,
+        hello: Hello<'_>,
+        fence: Option<Fence>,
         session: SessionId,
     ) -> Result<(), ConnectionEnd> {
-        if ![0, self.proxies.support.ensemble].contains(&hello.ensemble) {
+        if ![0, self.support.ensemble].contains(&hello.ensemble) {
             return Err(ConnectionEnd::BadHandshake);
         }
         // After a restart, sessions may take all connections before the proxy polls.
-        self.settings.admission.note_proxy(self.connections[id].peer.ip());
+        settings.admission.note_proxy(connection.peer.ip());
         let mut grant = None;
         if !hello.ticket.is_empty() {
-            grant = self.tickets(session).and_then(|tickets| tickets.verify(hello.ticket));
+            grant = self.tickets(session, &settings.auth).and_then(|tickets| tickets.verify(hello.ticket));
             let identities =
-                grant.as_ref().and_then(|grant| login::identities_of(&grant.user, &self.settings.auth));
-            if !identities.is_some_and(|identities| self.connections[id].add_identities(identities)) {
-                audit::failed_login(
-                    &self.connections[id],
-                    &self.settings,
-                    "a proxy's login ticket is no longer valid",
-                );
+                grant.as_ref().and_then(|grant| login::identities_of(&grant.user, &settings.auth));
+            if !identities.is_some_and(|identities| connection.add_identities(identities)) {
+                audit::failed_login(connection, settings, "a proxy's login ticket is no longer valid");
                 return Err(ConnectionEnd::AuthFailed);
             }
-            self.connections[id].login =
+            connection.login =
                 Login::restored(grant.as_ref().map(|grant| grant.credential).unwrap_or_default());
-            self.old_logins.invalidate();
         }
-        let connection = &mut self.connections[id];
         if hello.traits.is_keeper {
             connection.keeper.recognise();
         }
@@ -265,19 +341,24 @@ impl Frontend {
             grant,
             ..Resumable::default()
         }));
-        self.proxies.has_connections = true;
+        self.has_connections = true;
         Ok(())
     }
 
     /// Extends the ConnectResponse that starts at offset `start` of a proxied connection's output.
-    pub(in crate::frontend) fn welcome_proxy(&mut self, id: ConnId, start: usize, state: &State) {
-        let connection = &mut self.connections[id];
+    pub(in crate::frontend) fn welcome(
+        &self,
+        connection: &mut Connection,
+        settings: &FrontendSettings,
+        start: usize,
+        state: &State,
+    ) {
         if connection.is_proxied() {
             let welcome = Welcome {
-                ensemble: self.proxies.support.ensemble,
-                server: self.settings.server,
+                ensemble: self.support.ensemble,
+                server: settings.server,
                 generation: connection.session.generation(),
-                max_frame: u32::try_from(self.settings.max_frame).unwrap_or(u32::MAX),
+                max_frame: u32::try_from(settings.max_frame).unwrap_or(u32::MAX),
             };
             welcome.append_to(connection.output.bytes(), start);
             let window = ReplyWindow(u32::try_from(state.reply_window()).unwrap_or(u32::MAX));
@@ -285,144 +366,78 @@ impl Frontend {
             if connection.fence().is_some() {
                 Fenced { is_attaching: false }.append_to(connection.output.bytes(), start);
             }
-            self.send_ticket(id);
-        }
-    }
-
-    /// Sends a proxy the reason why its session cannot move here, in place of the ConnectResponse, and closes the connection.
-    /// An older proxy takes that for an expired session. It closes its client at once, which can then log in again.
-    pub(in crate::frontend) fn refuse_move(&mut self, id: ConnId, end: ConnectionEnd, reason: Option<&str>) {
-        let reason = reason.unwrap_or(ENDS[end_index(end)]).into();
-        Notice::Closing { reason }.encode(self.connections[id].output.bytes());
-        self.close(id, end);
-    }
-
-    /// Refuses a fence. Snapshots do not mark fenced moves, so only a server with the history since `position` can blame another connection.
-    pub(in crate::frontend) fn refuse_fence(&mut self, id: ConnId, position: Zxid, state: &State) {
-        let reason = (state.history_floor() > position).then_some(UNVERIFIED_REASON);
-        self.refuse_move(id, ConnectionEnd::AttachLost, reason);
-    }
-
-    /// Marks a new connection that exceeds `maxClientCnxns`. It can only carry a session that a proxy moves here.
-    pub fn restrict_to_moves(&mut self, id: ConnId) {
-        self.connections[id].proxy.is_surplus = true;
-    }
-
-    pub(in crate::frontend) fn refuse_surplus(&mut self, id: ConnId) {
-        self.settings.admission.surplus_refused(self.connections[id].peer);
-        self.close(id, ConnectionEnd::Throttled);
-    }
-
-    #[inline]
-    pub(in crate::frontend) fn tick_proxies(&mut self, now: MonoTime) {
-        if self.proxies.has_connections && now >= self.proxies.keepalives_due {
-            self.proxies.keepalives_due = now + KEEPALIVE_INTERVAL;
-            self.send_keepalives();
-            self.renew_tickets();
-        }
-    }
-
-    fn send_keepalives(&mut self) {
-        let is_waiting = |it: &Connection| it.waits_for_server() || it.waits_to_be_read();
-        let waiting =
-            self.connections.iter().filter(|connection| connection.is_proxied() && is_waiting(connection));
-        for id in waiting.map(|connection| connection.token.id).collect::<Vec<_>>() {
-            handle!(self, id).flush();
-        }
-        // A progress notice ahead of a long reply would cover the watches of its read. This one has no effect.
-        let empty = Notice::Unwatched { modes: WatchModes::default(), path: "".into() };
-        for token in self.long_replies.preparing().collect::<Vec<_>>() {
-            if let Some(connection) = self.connections.by_token_mut(token)
-                && connection.is_proxied()
-                && connection.end.is_none()
-                && !connection.output.has_unsent()
-            {
-                empty.encode(connection.output.front());
-                handle!(self, token.id).flush();
-            }
+            self.send_ticket(connection, &settings.auth);
         }
     }
 
     /// Tells a proxy that a SASL exchange is complete. Without this notice it does not move the session.
-    pub(in crate::frontend) fn report_login(&mut self, id: ConnId, user: Option<&str>) {
-        let Some(user) = user else {
-            return self.connections[id].notify_proxy(&Notice::LoggedIn { ticket: &[] });
-        };
-        let connection @ Connection { session, login, .. } = &self.connections[id];
-        if !connection.is_proxied() {
-            return;
-        }
-        let lifetime = login.lifetime();
-        let grant =
-            self.tickets(session.id()).map(|tickets| tickets.grant(user, login.credential(), lifetime));
-        if let Some(resumable) = &mut self.connections[id].resumable {
-            resumable.grant = grant;
-            self.send_ticket(id);
+    pub(in crate::frontend) fn report_login(
+        &self,
+        connection: &mut Connection,
+        user: Option<&str>,
+        auth: &AuthSettings,
+    ) {
+        let Some(user) = user else { return connection.notify_proxy(&Notice::LoggedIn { ticket: &[] }) };
+        let Connection { session, login, resumable, .. } = connection;
+        if let Some(resumable) = resumable.as_mut().filter(|it| it.is_proxied) {
+            resumable.grant = self
+                .tickets(session.id(), auth)
+                .map(|it| it.grant(user, login.credential(), login.lifetime()));
+            self.send_ticket(connection, auth);
         }
     }
 
-    fn tickets(&self, session: SessionId) -> Option<Tickets<'_>> {
-        let authenticator = self.proxies.support.authenticator.as_deref()?;
-        Some(Tickets { authenticator, mechanism: &self.settings.auth.sasl.as_ref()?.mechanism, session })
+    fn tickets<'a>(&'a self, session: SessionId, auth: &'a AuthSettings) -> Option<Tickets<'a>> {
+        let authenticator = self.support.authenticator.as_deref()?;
+        Some(Tickets { authenticator, mechanism: &auth.sasl.as_ref()?.mechanism, session })
     }
 
     /// Returns whether the connection has a ticket.
-    fn send_ticket(&mut self, id: ConnId) -> bool {
-        let Connection { session, resumable, .. } = &self.connections[id];
+    pub(in crate::frontend) fn send_ticket(&self, connection: &mut Connection, auth: &AuthSettings) -> bool {
+        let Connection { session, resumable, .. } = &*connection;
         let grant = resumable.as_ref().and_then(|it| it.grant.as_ref()).filter(|_| session.is_established());
-        let ticket = grant
-            .and_then(|grant| self.tickets(session.id())?.issue(grant, !self.proxies.has_unbound_tickets));
-        ticket.inspect(|ticket| self.connections[id].notify_proxy(&Notice::LoggedIn { ticket })).is_some()
+        let ticket =
+            grant.and_then(|grant| self.tickets(session.id(), auth)?.issue(grant, !self.has_unbound_tickets));
+        ticket.inspect(|ticket| connection.notify_proxy(&Notice::LoggedIn { ticket })).is_some()
     }
 
-    /// Replaces all tickets when the first member of release 0.4 appears, or the last is upgraded.
-    fn renew_tickets(&mut self) {
-        if self.settings.ensemble.supports(BOUND_TICKETS_VERSION) == self.proxies.has_unbound_tickets {
-            self.proxies.has_unbound_tickets ^= true;
-            for id in self.connection_ids() {
-                if self.send_ticket(id) {
-                    handle!(self, id).flush();
-                }
-            }
-        }
+    /// Returns whether all tickets must be sent again, because the first member of release 0.4 has appeared or the last was upgraded.
+    pub(in crate::frontend) fn switch_tickets(&mut self, ensemble: &EnsembleView) -> bool {
+        let are_unbound = !ensemble.supports(BOUND_TICKETS_VERSION);
+        std::mem::replace(&mut self.has_unbound_tickets, are_unbound) != are_unbound
+    }
+}
+
+/// The schedule of notices.
+impl Proxies {
+    #[inline]
+    pub(in crate::frontend) fn has_connections(&self) -> bool {
+        self.has_connections
     }
 
-    /// Answers a proxy's status request. The connection stays without a session.
-    pub(in crate::frontend) fn answer_status(&mut self, id: ConnId, state: &State, now: MonoTime) {
-        let membership = state.membership();
-        let members = membership.members.iter().filter(|_| self.settings.auth.required.is_empty());
-        let members = members.map(|(&slot, member)| {
-            let (host, port) = member.spec.client_endpoint().unwrap_or((&member.spec.addresses[0].host, 0));
-            MemberAddress { server: membership.id_of(slot), host: host.to_owned(), port }
-        });
-        let status = Status {
-            ensemble: self.proxies.support.ensemble,
-            server: self.settings.server,
-            is_serving: self.settings.lease.holds_for_all(now),
-            has_history: state.history_limits().bytes > 0,
-            sessions: u32::try_from(self.proxies.support.sessions.load(Ordering::Relaxed))
-                .unwrap_or(u32::MAX),
-            members: members.collect(),
-        };
-        let connection = &mut self.connections[id];
-        (connection.proxy.has_requested_status, connection.proxy.polls_status) = (true, true);
-        self.settings.recorder.polled(connection.peer, now);
-        let own = membership.slot_of(self.settings.server).and_then(|slot| membership.members.get(&slot));
-        let voters = membership.members.values().filter(|member| member.spec.votes()).count();
-        let mut details = StatusDetails::default();
-        details.voters = u8::try_from(voters.max(1)).unwrap_or(u8::MAX);
-        details.is_voter = membership.members.is_empty() || own.is_some_and(|member| member.spec.votes());
-        let spare = self.settings.admission.note_proxy(connection.peer.ip());
-        details.spare_connections = spare.map(|spare| u32::try_from(spare).unwrap_or(u32::MAX));
-        let degradation = self.settings.ensemble.degradation();
-        (details.takes_host_reports, details.takes_xid_reports) = (true, true);
-        details.is_degraded = degradation.is_some();
-        if let Some(crate::Degradation::Link(delay)) = degradation {
-            details.link_delay_ms = delay.get().try_into().unwrap_or(u32::MAX);
+    pub(in crate::frontend) fn set_has_connections(&mut self, has_connections: bool) {
+        self.has_connections = has_connections;
+    }
+
+    /// Returns whether keepalives are due, and schedules the next ones if so.
+    #[inline]
+    pub(in crate::frontend) fn take_keepalive(&mut self, now: MonoTime) -> bool {
+        let is_due = self.has_connections && now >= self.keepalives_due;
+        if is_due {
+            self.keepalives_due = now + KEEPALIVE_INTERVAL;
         }
-        let start = connection.output.bytes().len();
-        status.encode(connection.output.bytes());
-        details.append_to(connection.output.bytes(), start);
-        handle!(self, id).flush();
+        is_due
+    }
+
+    /// Like [`take_keepalive`](Self::take_keepalive), for the notices that keep the positions of idle connections within the history.
+    pub(in crate::frontend) fn take_idle_notice(&mut self, state: &State, now: MonoTime) -> bool {
+        let ((at, appended), (interval, bytes)) = (self.last_notice, PERIODIC_NOTICE);
+        let advance = state.history_appended().abs_diff(appended);
+        let is_due = advance > (state.history_limits().bytes / NOTICES_PER_HISTORY) as u64
+            || advance >= bytes && now.since(at) >= interval;
+        if is_due {
+            self.last_notice = (now, state.history_appended());
+        }
+        is_due
     }
 }

@@ -96,3 +96,39 @@ impl DerefMut for ConnectionMut<'_> {
         self.inner
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontend::tests::Lone;
+
+    #[test]
+    fn a_close_keeps_its_first_reason_and_the_output_unless_the_client_does_not_read() {
+        for (end, unsent) in [(ConnectionEnd::Moved, 5), (ConnectionEnd::NotReading, 0)] {
+            let mut lone = Lone::attached();
+            let connection = &mut lone.handle();
+            connection.output.bytes().extend(b"reply");
+            connection.flush();
+            connection.close(end);
+            connection.close(ConnectionEnd::Shutdown);
+            assert_eq!((connection.end, connection.flow_control.unsent()), (Some(end), unsent));
+            assert!(matches!(lone.effects[..], [Effect::Flush(_)]), "one write is requested at a time");
+        }
+    }
+
+    #[test]
+    fn a_connection_that_is_no_longer_read_closes_after_its_last_request() {
+        use crate::frontend::request::operation::Operation;
+        use crate::frontend::request::{Body, ClientRequest};
+        let (mut lone, ping) = (Lone::attached(), Operation::ZooKeeper(ostler_wire::OpCode::Ping));
+        let connection = &mut lone.handle();
+        let request =
+            ClientRequest::new(ostler_types::Xid::PING, ping, Body::Released(0), Default::default());
+        connection.update_queue(|queue| queue.defer(request, false));
+        connection.stop_reading(ConnectionEnd::Shutdown);
+        assert_eq!((connection.wants_read(), connection.end), (false, None));
+        connection.update_queue(RequestQueue::pop_deferred);
+        connection.close_if_stopped();
+        assert_eq!(connection.end, Some(ConnectionEnd::Shutdown));
+    }
+}

@@ -229,7 +229,8 @@ impl ReadCursor {
     pub(super) fn reply_from_cache(
         source: &Source<'_, '_>,
         xid: Xid,
-        (output, may_share): (&mut Output, bool),
+        output: &mut Output,
+        may_share: bool,
         lists: &mut ListCache,
         bytes: usize,
     ) -> Option<usize> {

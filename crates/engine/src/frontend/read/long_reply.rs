@@ -27,7 +27,7 @@ use crate::ConnToken;
 use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;
 use crate::frontend::request::request_queue::Wait;
-use crate::frontend::request::{ClientRequest, RequestContext};
+use crate::frontend::request::{ClientRequest, Reply, RequestContext};
 use crate::frontend::stats::incidents;
 use crate::frontend::{Drained, Frontend};
 
@@ -321,7 +321,7 @@ impl Frontend {
         handle!(self, id)
             .update_queue(|queue| queue.end_reply(Wait::LongReply))
             .expect("the request is in its queue");
-        self.answered_with(id, (operation.nearest(), bytes), xid, zxid, received, now);
+        self.answered_with(id, Reply { op: operation.nearest(), xid, zxid, received, bytes }, now);
         handle!(self, id).make_runnable();
         let next = active.following.pop_front()?;
         Some(ActiveReply { following: active.following, ..next })
@@ -359,7 +359,7 @@ impl Frontend {
             && form == ReplyForm::Single
             && cursor.may_be_cached()
             && let Some(bytes) =
-                ReadCursor::reply_from_cache(&source, cx.xid, (output, true), &mut self.lists, 0)
+                ReadCursor::reply_from_cache(&source, cx.xid, output, true, &mut self.lists, 0)
         {
             return Ok(Progress::Done { bytes });
         }

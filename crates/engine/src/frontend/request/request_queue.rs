@@ -20,8 +20,8 @@ use super::{ClientRequest, Progress};
 pub(in crate::frontend) enum Wait {
     /// The rest of its reply, which is built in parts.
     LongReply,
-    /// A snapshot file from the server.
-    Snapshot,
+    /// The reply that the server provides, such as a part of a snapshot file.
+    Delegated,
     /// The result of the write with this sequence number.
     Log(Sequence),
     /// The writes before it. It does not delay later writes.
@@ -377,7 +377,10 @@ mod tests {
         assert_eq!(xid(queue.pop_write()), Some(3));
         queue.check_invariants();
         assert_eq!(queue.blocked().map(|request| request.xid.0).collect::<Vec<_>>(), [2, 4]);
-        assert_eq!([Wait::Snapshot, Wait::LongReply].map(|wait| xid(queue.end_reply(wait))), [None, Some(2)]);
+        assert_eq!(
+            [Wait::Delegated, Wait::LongReply].map(|wait| xid(queue.end_reply(wait))),
+            [None, Some(2)]
+        );
         assert!(queue.waits_for(Wait::Order));
     }
 

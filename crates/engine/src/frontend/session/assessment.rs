@@ -269,3 +269,42 @@ impl<'a> Assessor<'a> {
         self.heartbeats.stalls(self.now).map(|stall| stall.after(since)).sum()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontend::tests::{Lone, START, settings};
+
+    #[test]
+    fn the_first_failure_is_the_finding() {
+        use ConnectionEnd::{BadFrame, LeaseOver, Moved, PeerClosed, Throttled};
+        let settings = settings();
+        for (end, silence, expected) in [
+            (PeerClosed, 2_999, Finding::Gone),
+            (PeerClosed, 3_000, Finding::Silent),
+            (BadFrame, 0, Finding::ClientError),
+            (LeaseOver, 0, Finding::CutOff),
+            (Throttled, 999, Finding::Overloaded),
+            (Throttled, 1_000, Finding::ClientError),
+            (Moved, 3_000, Finding::None),
+        ] {
+            let now = START + Millis(silence);
+            let heartbeats = Heartbeats::new(now);
+            let found =
+                Assessor::new(&heartbeats, &settings, now).assess_end(&Lone::attached().connection, end);
+            assert_eq!(found, (expected, Millis::ZERO), "{end:?} {silence}");
+        }
+    }
+
+    #[test]
+    fn a_stall_of_this_server_is_not_blamed_on_the_client() {
+        let (settings, heartbeats, now) = (settings(), Heartbeats::new(START), START + Millis(5_000));
+        let (assessor, connection) =
+            (Assessor::new(&heartbeats, &settings, now), Lone::attached().connection);
+        assert_eq!(assessor.assess_open(&connection), Finding::None);
+        assert_eq!(
+            assessor.assess_end(&connection, ConnectionEnd::PeerClosed),
+            (Finding::Stalled, Millis(5_000))
+        );
+    }
+}

@@ -91,3 +91,58 @@ impl ConnectionMut<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontend::connection::ConnectionEnd;
+    use crate::frontend::tests::{Lone, START, TIMEOUT_MS, settings};
+
+    #[test]
+    fn connections_are_checked_only_while_a_lease_may_have_expired() {
+        let (lease, mut checks) = (settings().lease, LeaseChecks::default());
+        assert!(!checks.begin(&lease, START + Millis(9_000)), "no connection needs a lease");
+        checks.cover(TIMEOUT_MS);
+        let mut lone = Lone::attached();
+        for (age, is_due, end) in [
+            (1_900, false, None),
+            (2_000, true, None),
+            (2_009, false, None),
+            (2_010, true, None),
+            (4_000, true, Some(ConnectionEnd::LeaseOver)),
+        ] {
+            let now = START + Millis(age);
+            assert_eq!(checks.begin(&lease, now), is_due, "{age}");
+            if is_due {
+                checks.check(&mut lone.handle(), &lease, now);
+            }
+            assert_eq!(lone.connection.end, end, "{age}");
+        }
+    }
+
+    #[test]
+    fn a_paused_connection_is_checked_until_its_lease_is_renewed() {
+        let (lease, mut checks, mut lone) = (settings().lease, LeaseChecks::default(), Lone::attached());
+        let connection = &mut lone.handle();
+        checks.enforce(connection, Service::Wait);
+        assert_eq!(connection.flow.paused(), Some(Pause::Lease));
+        for (age, is_renewed) in [(2_000, false), (2_010, true)] {
+            let now = START + Millis(age);
+            if is_renewed {
+                lease.renew(now);
+            }
+            assert!(checks.begin(&lease, now));
+            checks.check(connection, &lease, now);
+            assert_eq!(connection.flow_control.has_waiting(), is_renewed);
+        }
+    }
+
+    #[test]
+    fn during_an_election_a_connection_gets_replies_but_no_events() {
+        let (lease, mut lone, now) = (settings().lease, Lone::attached(), START + Millis(4_000));
+        lease.begin_term(now);
+        assert!(!lone.handle().close_if_lease_ended(&lease, now));
+        lone.handle().close_unless_notifiable(&lease, now);
+        assert_eq!(lone.connection.end, Some(ConnectionEnd::LeaseOver));
+    }
+}

@@ -137,7 +137,74 @@ impl ReadOnly {
 
 #[cfg(test)]
 mod tests {
+    use ostler_tree::EndCause::Expired;
+    use ostler_types::Zxid;
+    use ostler_types::time::Millis;
+
     use super::*;
+    use crate::frontend::tests::{S, START, connecting, connection, settings, state};
+
+    /// By then the server has been without a quorum for long enough.
+    const CUT_OFF: MonoTime = MonoTime(START.0 + 2_400);
+
+    /// Returns whether a session is opened for a client that asks for one, after these changes.
+    fn opens(change: impl FnOnce(&mut Connecting, &mut Connection, &mut FrontendSettings)) -> bool {
+        let mut request =
+            Connecting { read_only: Some(true), received: CUT_OFF, ..connecting(SessionId::NONE) };
+        let (mut connection, mut settings) =
+            (connection(), FrontendSettings { read_only_mode: true, ..settings() });
+        change(&mut request, &mut connection, &mut settings);
+        let is_open = ReadOnly::new(3.into(), FrontendId(0), START).open(
+            &mut connection,
+            &request,
+            &mut settings,
+            &state(),
+        );
+        assert_eq!((connection.session.is_read_only(), connection.output.has_unsent()), (is_open, is_open));
+        is_open
+    }
+
+    #[test]
+    fn both_the_client_and_the_server_must_allow_a_read_only_session() {
+        assert!(opens(|_, _, _| {}));
+        assert!(!opens(|request, _, _| request.read_only = Some(false)));
+        assert!(!opens(|request, _, _| request.last_zxid_seen = Zxid(i64::MAX)));
+        assert!(!opens(|request, _, _| request.received = START + Millis(2_000)));
+        assert!(!opens(|_, connection, _| connection.is_linearizable = true));
+        assert!(!opens(|_, _, settings| settings.read_only_mode = false));
+    }
+
+    #[test]
+    fn only_ostlers_client_keeps_its_replicated_session_and_only_with_its_secret() {
+        for (is_ostler_client, secret, expected) in [(true, 9, true), (false, 9, false), (true, 1, false)] {
+            let is_open = opens(|request, connection, _| {
+                (request.session, request.secret) = (S, Some([secret; 16]));
+                connection.is_ostler_client = is_ostler_client;
+            });
+            assert_eq!(is_open, expected);
+        }
+    }
+
+    #[test]
+    fn a_read_only_session_ends_after_its_timeout_or_with_the_return_of_the_quorum() {
+        let expired = Some(ConnectionEnd::SessionEnded(Expired));
+        for (idle, has_quorum, expected) in
+            [(6_000, false, None), (6_001, false, expired), (0, true, Some(ConnectionEnd::ReadOnlyOver))]
+        {
+            let (mut connections, mut sessions) =
+                (Connections::default(), ReadOnly::new(3.into(), FrontendId(0), START));
+            let id = connections.insert(connection().peer, Millis::ZERO, START);
+            let request =
+                Connecting { read_only: Some(true), received: CUT_OFF, ..connecting(SessionId::NONE) };
+            let mut settings = FrontendSettings { read_only_mode: true, ..settings() };
+            assert!(sessions.open(&mut connections[id], &request, &mut settings, &state()));
+            if has_quorum {
+                settings.lease.renew(CUT_OFF);
+            }
+            let ended = sessions.take_expired(&connections, &settings.lease, CUT_OFF + Millis(idle));
+            assert_eq!(ended, Vec::from_iter(expected.map(|end| (id, end))));
+        }
+    }
 
     #[test]
     fn no_other_session_has_such_an_id() {

@@ -4,7 +4,6 @@ use ostler_tree::SecretChange;
 use ostler_types::{AuthId, ErrorCode};
 
 use super::*;
-use crate::Effect;
 
 /// Returns the four-letter word that was passed to the server.
 fn word(frontend: &mut Frontend) -> Option<(ConnToken, Vec<u8>)> {

@@ -131,7 +131,7 @@ fn a_watcher_is_closed_by_the_event_that_passes_the_limit_of_its_events() {
         // Replies do not count.
         pile_up(&mut frontend, id, MAX_EVENT_BYTES + 1_000);
         let Frontend { flow, connections, settings, .. } = &mut frontend;
-        assert!(flow.admit_event(&mut connections[id], MAX_EVENT_BYTES - room, (settings, 1)));
+        assert!(flow.admit_event(&mut connections[id], MAX_EVENT_BYTES - room, 1, settings));
         let acl = open_acl().into();
         let change = Change { event: EventType::NodeCreated, path: "/a".into(), zxid: Zxid(6), acl };
         publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START);

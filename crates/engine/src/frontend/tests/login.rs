@@ -8,7 +8,7 @@ use ostler_types::{AuthId, ErrorCode};
 use ostler_wire::keeper::FEATURE_FLAGS;
 
 use super::*;
-use crate::{Effect, LoginStep, SaslSettings};
+use crate::{LoginStep, SaslSettings};
 
 const FAILED: Option<ErrorCode> = Some(ErrorCode::AuthFailed);
 const REQUIRED: Option<ErrorCode> = Some(ErrorCode::SessionClosedRequireSaslAuth);

@@ -132,7 +132,7 @@ fn with_snapshot_asked() -> (Frontend, ConnId, ConnToken) {
 #[test]
 fn a_snapshot_part_is_sent_with_its_length_and_then_released() {
     let (mut frontend, id, token) = with_snapshot_asked();
-    frontend.answer_snapshot(token, Ok(b"part".to_vec()), START);
+    frontend.answer_delegated(token, Ok(b"part".to_vec()), START);
     let answer = Response::decode(OpCode::GetData, &answers(&mut frontend, id)[0].1).unwrap();
     let Response::DataAndStat { data, stat } = answer else { panic!("{answer:?}") };
     assert_eq!((data, stat.data_length), (Some(b"part".to_vec()), 4));
@@ -143,13 +143,13 @@ fn a_snapshot_part_is_sent_with_its_length_and_then_released() {
 #[test]
 fn a_snapshot_read_error_is_sent_if_the_client_is_still_connected() {
     let (mut frontend, id, token) = with_snapshot_asked();
-    frontend.answer_snapshot(token, Err(ErrorCode::NoNode), START);
+    frontend.answer_delegated(token, Err(ErrorCode::NoNode), START);
     assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
     assert_eq!(answers(&mut frontend, id), [(ErrorCode::NoNode.code(), vec![])]);
 
     let (mut frontend, id, token) = with_snapshot_asked();
     end(&mut frontend, id, START);
-    frontend.answer_snapshot(token, Err(ErrorCode::NoNode), START);
+    frontend.answer_delegated(token, Err(ErrorCode::NoNode), START);
     assert!(!frontend.has_effects());
 }
 

@@ -3,14 +3,11 @@
 //! A ClickHouse server starts each session with a write to its own znode, whose path serves as its name. If the server
 //! has just restarted, its previous sessions are closed at once. No other client is identified by name.
 
-use ostler_tree::State;
-use ostler_types::{CreateMode, Generation, SessionId};
+use ostler_types::CreateMode;
 use ostler_wire::{Create, Request};
 
 use super::KeeperClient;
 use crate::codec::command::ProgramAnnouncement;
-use crate::frontend::Frontend;
-use crate::replica::end_of_replaced;
 
 /// Maximum length of a stored name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
@@ -60,21 +57,6 @@ impl KeeperClient {
         }
         self.names_sent += 1;
         Some(introduction)
-    }
-}
-
-impl Frontend {
-    /// Ends a session whose client process has restarted. If the session still has a connection, it belongs to another
-    /// process with the same name and is kept.
-    pub(in crate::frontend) fn program_started(
-        &mut self,
-        session: SessionId,
-        generation: Generation,
-        state: &State,
-    ) {
-        if self.connections.of_session(session).is_none() {
-            self.commands.push_command(&end_of_replaced(session, generation, state));
-        }
     }
 }
 

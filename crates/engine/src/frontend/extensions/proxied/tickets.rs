@@ -197,8 +197,9 @@ mod tests {
         let mechanism = ISSUER.with(|tickets| tickets.mechanism.clone());
         frontend.settings.auth.sasl =
             Some(crate::SaslSettings { mechanism, super_users: Vec::new(), allows_failed_clients: false });
-        frontend.accept_hello(id, Default::default(), S).unwrap();
-        frontend.report_login(id, Some("bob"));
+        let (connection, settings) = (&mut frontend.connections[id], &frontend.settings);
+        frontend.proxies.accept_hello(connection, settings, Default::default(), None, S).unwrap();
+        frontend.proxies.report_login(connection, Some("bob"), &settings.auth);
         let mut now = START;
         for (oldest, expected) in [(9, Some(true)), (9, None), (8, Some(false)), (8, None), (9, Some(true))] {
             frontend.settings.ensemble.set_oldest_version(Some(oldest));

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use ostler_types::AuthId;
 
-use crate::frontend::{Effect, Frontend};
-use crate::{ConnId, ConnToken};
+use crate::ConnToken;
 
 /// A request that the server passes to its API.
 #[derive(Debug)]
@@ -14,11 +13,4 @@ pub struct ApiRequest {
     /// The name of the znode, which encodes the method, the target and the body.
     pub form: String,
     pub identities: Arc<[AuthId]>,
-}
-
-impl Frontend {
-    pub(super) fn api_call(&self, id: ConnId, form: String) -> Effect {
-        let (connection, identities) = (self.connections[id].token, self.connections[id].auth.clone());
-        Effect::Api(Box::new(ApiRequest { connection, form, identities }))
-    }
 }

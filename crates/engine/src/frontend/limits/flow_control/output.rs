@@ -60,7 +60,8 @@ impl FlowControl {
         &mut self,
         connection: &mut Connection,
         bytes: usize,
-        (settings, connections): (&FrontendSettings, usize),
+        connections: usize,
+        settings: &FrontendSettings,
     ) -> bool {
         connection.flow.events += bytes;
         self.events += bytes;

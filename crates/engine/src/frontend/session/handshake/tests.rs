@@ -5,9 +5,11 @@ use std::sync::Arc;
 use ostler_tree::Command;
 use ostler_types::time::Millis;
 use ostler_types::{AuthId, Slot, Zxid};
+use ostler_wire::fence::Fence;
 
 use super::*;
 use crate::Migration;
+use crate::frontend::Proxies;
 use crate::frontend::tests::{S, START, TIMEOUT_MS, connection, settings, state};
 
 /// The secret of S, and the one that the settings of these tests generate.
@@ -16,23 +18,23 @@ const GENERATED: [u8; 16] = [7; 16];
 const UNKNOWN: SessionId = SessionId(S.0 + 1);
 
 /// All inputs of a decision. By default, the owner of S resumes it.
-pub(in crate::frontend) struct Case {
-    pub(in crate::frontend) request: Connecting,
-    pub(in crate::frontend) connection: Connection,
-    pub(in crate::frontend) settings: FrontendSettings,
-    pub(in crate::frontend) state: State,
+struct Case {
+    request: Connecting,
+    connection: Connection,
+    settings: FrontendSettings,
+    state: State,
     has_memory: bool,
 }
 
 impl Case {
-    pub(in crate::frontend) fn new() -> Case {
+    fn new() -> Case {
         let settings = FrontendSettings { generate_secret: Box::new(|| GENERATED), ..settings() };
         let request = negotiate(&request(TIMEOUT_MS as i32, &SECRET), &settings.session_timeout_ms, START);
         Case { request, connection: connection(), settings, state: state(), has_memory: true }
     }
 
     /// Applies an attach of S by another connection.
-    pub(in crate::frontend) fn attach(&mut self, secret: SecretChange) {
+    fn attach(&mut self, secret: SecretChange) {
         let (seen, server) = (self.state.session(S).unwrap().generation, Slot(3));
         self.state.apply(&Command::Attach { session: S, seen, timeout_ms: TIMEOUT_MS, server, secret }, None);
     }
@@ -48,7 +50,7 @@ impl Case {
     }
 
     /// Names the decision, and after a barrier the second one too.
-    pub(in crate::frontend) fn outcome(&mut self) -> String {
+    fn outcome(&mut self) -> String {
         let name = |decision| match decision {
             Decision::Submit(Handshake::Create { .. }) => "create".to_owned(),
             Decision::Submit(Handshake::Attach { .. }) => "attach".to_owned(),
@@ -123,6 +125,29 @@ fn a_secret_that_another_server_may_have_offered_is_rejected_only_after_a_barrie
     let derived = case(&[|it| it.request.secret = Some(session_password(S))]);
     for mut case in [offered, derived] {
         assert_eq!(case.outcome(), "barrier, Expired { is_gone: false }");
+    }
+}
+
+#[test]
+fn a_proxy_moves_a_session_only_if_no_other_connection_has_attached_it() {
+    let fenced_move = SecretChange::Confirm(hash_secret(&SECRET));
+    for (since, attached, expected) in [
+        (1, None, "attach"),
+        (1, Some(fenced_move), "attach"),
+        (1, Some(SecretChange::None), "Fenced"),
+        (0, Some(SecretChange::None), "attach"),
+        (2, None, "barrier, Fenced"),
+    ] {
+        let mut case = Case::new();
+        let fence = Some(Fence { since: Generation(since), takes_early_response: false });
+        Proxies::default()
+            .accept_hello(&mut case.connection, &case.settings, Default::default(), fence, S)
+            .unwrap();
+        attached.into_iter().for_each(|secret| case.attach(secret));
+        assert_eq!(case.outcome(), expected, "{since} {attached:?}");
+        if expected == "attach" {
+            assert_eq!(case.secret_change(), if since > 0 { fenced_move } else { SecretChange::None });
+        }
     }
 }
 

@@ -10,24 +10,24 @@ const LAYERED: [&str; 10] =
     ["engine", "move", "platform", "backup", "config", "peers", "datadir", "runtime", "admin", "server"];
 /// Stands for the items that `lib.rs` defines itself.
 const ROOT: &str = "lib";
-/// The modules of `engine::frontend`. Each imports only from earlier ones.
-const FRONTEND: [&str; 10] = [
+/// The modules of `engine::frontend`. Each imports only from earlier ones. Those before `lock` hold the parts.
+const FRONTEND: [&str; 11] = [
     "request",
     "connection",
     "stats",
     "limits",
     "session",
     "extensions",
+    "lock",
     "read",
     "write",
     "dispatch",
     "leak_check",
 ];
 /// The exceptions: files whose types hold the state of a later module.
-const HOLDS_LATER_STATE: [(&str, &[&str]); 4] = [
+const HOLDS_LATER_STATE: [(&str, &[&str]); 3] = [
     ("connection", &["extensions", "limits", "session", "stats"]),
-    ("limits/refusals", &["extensions"]),
-    ("request", &["extensions", "read"]),
+    ("request", &["read"]),
     ("request/decoder", &["read"]),
 ];
 
@@ -140,6 +140,22 @@ fn folders_of_the_frontend_import_in_one_direction() {
     let allowed = HOLDS_LATER_STATE
         .map(|(file, later)| (file.to_owned(), later.iter().map(|&name| name.to_owned()).collect()));
     assert_eq!(backwards, Imports::from(allowed));
+}
+
+#[test]
+fn parts_of_the_frontend_never_name_it() {
+    let folders = FRONTEND.split(|&name| name == "lock").next().unwrap();
+    let is_part =
+        |path: &[String]| path[0] == "frontend" && path.get(1).is_some_and(|name| folders.contains(&&**name));
+    let parts: Vec<_> = modules_of("engine").into_iter().filter(|(path, _)| is_part(path)).collect();
+    assert!(parts.iter().any(|(_, text)| has_word(text, "SessionState")), "no parts found");
+    for (path, text) in parts {
+        assert!(
+            !has_word(&text, "Frontend"),
+            "`{}` names `Frontend`: pass it what it needs",
+            path.join("::")
+        );
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The flight recorder: the history of this server's sessions and their connections, for diagnosing why a session
 //! ended.
 //!
-//! The state and the clients' replies do not depend on the recorder. It is therefore not replicated, and its contents may
-//! differ between servers ([decision 8](../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
+//! Applying the log does not depend on the recorder. It is therefore not replicated, and its contents may differ between servers.
+//! [Decision 8](../../docs/internals/decisions/0008-flight-recorder.md) lists the local decisions that read it. It records changes
 //! and failures, never ordinary requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
 //! `changes` answers queries of the state's change history.

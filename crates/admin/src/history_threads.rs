@@ -136,7 +136,7 @@ fn observe(context: &Context) {
     let notices = context.server.metrics.notices(reading.now_ms);
     if let Some(observer) = &mut *shared.observer.lock() {
         for Transfer { to, term, reason, at_ms } in context.server.resources.faults().take_transfers() {
-            let is_fault = matches!(reason, TransferReason::Handicap(_) | TransferReason::Disk);
+            let is_fault = matches!(reason, TransferReason::Penalty(_) | TransferReason::Disk);
             observer.transferred(to.get(), term.0, reason.to_string(), is_fault, at_ms);
         }
         observer.drained(context.server.metrics.is_drained(), reading.now_ms);

@@ -85,10 +85,10 @@ impl ServerHandle {
         match request {
             PlacementRequest::MoveLeader(to) => {
                 let to = to.map(|id| ServerId::new(id).ok_or_else(|| no_such_member(id))).transpose()?;
-                let Move { server, handicap } =
+                let Move { server, penalty } =
                     self.ask_core(|reply| CoreEvent::MoveLeader(to, reply))?.map_err(explain)?;
-                let warning = handicap.map(|handicap| {
-                    format!("server {server} will pass leadership on unless ostler.avoidBadLeader=false, because {handicap}")
+                let warning = penalty.map(|penalty| {
+                    format!("server {server} will pass leadership on unless ostler.avoidBadLeader=false, because {penalty}")
                 });
                 Ok(Accepted { server: server.get(), warnings: warning.into_iter().collect() })
             }

@@ -63,7 +63,7 @@ pub use peer::{
     PeerFrame, RELOCATIONS_VERSION, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk,
     oldest_version_for,
 };
-pub use placement::{Handicap, HandicapKind, Move, MoveRefusal, Obstacle, PlacementSettings, TransferReason};
+pub use placement::{Move, MoveRefusal, Obstacle, Penalty, PenaltyKind, PlacementSettings, TransferReason};
 pub use replay::{
     DeleteRequest, Replayer, Selection, delete_requests, has_client_write, replay, replay_selected,
     replay_until, time_of,

@@ -46,26 +46,26 @@ impl Default for PlacementSettings {
 
 /// The reason why a server would lead much worse than another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Handicap {
-    pub kind: HandicapKind,
+pub struct Penalty {
+    pub kind: PenaltyKind,
     pub delay: Millis,
     /// The same delay on the other server.
     pub other_delay: Millis,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandicapKind {
+pub enum PenaltyKind {
     Distant,
     Throttled,
     Lossy,
 }
 
-impl std::fmt::Display for Handicap {
+impl std::fmt::Display for Penalty {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let fault = match self.kind {
-            HandicapKind::Distant => "it is far from the other voters: its round trip to a quorum takes",
-            HandicapKind::Throttled => "it is short of CPU time: its threads wait",
-            HandicapKind::Lossy => "its links lose or delay packets: its mean round trip to a quorum takes",
+            PenaltyKind::Distant => "it is far from the other voters: its round trip to a quorum takes",
+            PenaltyKind::Throttled => "it is short of CPU time: its threads wait",
+            PenaltyKind::Lossy => "its links lose or delay packets: its mean round trip to a quorum takes",
         };
         write!(f, "{fault} {} ms instead of {} ms", self.delay.get(), self.other_delay.get())
     }
@@ -81,7 +81,7 @@ pub enum TransferReason {
     #[error("its ostler.leaderPriority is lower")]
     Priority,
     #[error("{0}")]
-    Handicap(Handicap),
+    Penalty(Penalty),
     #[error("its disk is full or not responding")]
     Disk,
     #[error("the edited server.N lines do not list it")]
@@ -126,7 +126,7 @@ pub enum MoveRefusal {
 pub struct Move {
     pub server: ServerId,
     /// Set if the new leader will give up leadership again.
-    pub handicap: Option<Handicap>,
+    pub penalty: Option<Penalty>,
 }
 
 /// The leader's view of its possible successors.
@@ -178,7 +178,7 @@ impl<'v> Succession<'v> {
     /// Returns the candidate of the highest priority among those that are not much worse than another.
     pub(crate) fn best(&self, among: impl Iterator<Item = &'v MemberService>) -> Option<&'v MemberService> {
         let all: Vec<_> = among.collect();
-        let is_good = |member| all.iter().all(|other| self.handicap(member, other, 1).is_none());
+        let is_good = |member| all.iter().all(|other| self.penalty(member, other, 1).is_none());
         all.iter()
             .copied()
             .max_by_key(|member| (!member.report.is_suspended, is_good(member), member.report.priority))
@@ -196,9 +196,9 @@ impl<'v> Succession<'v> {
 
     /// Returns a server that would lead much better.
     pub(crate) fn healthier(&self) -> Option<(NodeId, TransferReason)> {
-        let handicap = |member| self.handicap(self.leader, member, 1);
-        let best = self.best(self.unsuspended().filter(|member| handicap(member).is_some()))?;
-        Some((best.node, TransferReason::Handicap(handicap(best)?)))
+        let penalty = |member| self.penalty(self.leader, member, 1);
+        let best = self.best(self.unsuspended().filter(|member| penalty(member).is_some()))?;
+        Some((best.node, TransferReason::Penalty(penalty(best)?)))
     }
 
     /// Returns a server of higher priority. If health counts, it must be well within the limits that would make it give up
@@ -206,7 +206,7 @@ impl<'v> Succession<'v> {
     pub(crate) fn preferred(&self, health_counts: bool) -> Option<(NodeId, TransferReason)> {
         let is_good = |member: &&MemberService| {
             let mut others = self.candidates().chain([self.leader]);
-            !health_counts || others.all(|other| self.handicap(member, other, 2).is_none())
+            !health_counts || others.all(|other| self.penalty(member, other, 2).is_none())
         };
         let higher = self.unsuspended().filter(|member| member.report.priority > self.leader.report.priority);
         let best = higher.filter(is_good).max_by_key(|member| member.report.priority)?;
@@ -214,12 +214,12 @@ impl<'v> Succession<'v> {
     }
 
     /// Returns the reason why `member` would not remain the leader.
-    pub(crate) fn handicap_of(&self, member: &MemberService) -> Option<Handicap> {
-        self.candidates().chain([self.leader]).find_map(|other| self.handicap(member, other, 1))
+    pub(crate) fn penalty_of(&self, member: &MemberService) -> Option<Penalty> {
+        self.candidates().chain([self.leader]).find_map(|other| self.penalty(member, other, 1))
     }
 
     /// Compares two servers as leaders. The tolerances are divided by `strictness`.
-    fn handicap(&self, member: &MemberService, other: &MemberService, strictness: u64) -> Option<Handicap> {
+    fn penalty(&self, member: &MemberService, other: &MemberService, strictness: u64) -> Option<Penalty> {
         let is_worse =
             |[own, other]: [Millis; 2], margin: Millis| own > other + (other / 2 + margin) / strictness;
         let both = |time| Some([self.view.to_quorum(member, time)?, self.view.to_quorum(other, time)?]);
@@ -232,16 +232,16 @@ impl<'v> Succession<'v> {
             [own, other] => other > own,
         };
         let (kind, [delay, other_delay]) = if is_worse(distance, DISTANCE_MARGIN_MS) {
-            (HandicapKind::Distant, distance)
+            (PenaltyKind::Distant, distance)
         } else if is_worse(cpu, CPU_MARGIN_MS) && has_more_cpu {
-            (HandicapKind::Throttled, cpu)
+            (PenaltyKind::Throttled, cpu)
         } else if is_worse(links, LOSS_MARGIN_MS) && cpu[0] <= CPU_MARGIN_MS {
-            (HandicapKind::Lossy, links)
+            (PenaltyKind::Lossy, links)
         } else {
             return None;
         };
         // The other server must not have a different fault of the same size.
-        is_worse([0, 1].map(|at| links[at] + cpu[at]), Millis::ZERO).then_some(Handicap {
+        is_worse([0, 1].map(|at| links[at] + cpu[at]), Millis::ZERO).then_some(Penalty {
             kind,
             delay,
             other_delay,

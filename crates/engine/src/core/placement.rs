@@ -15,13 +15,13 @@ use super::peers::Peers;
 use crate::placement::{Move, MoveRefusal, PlacementSettings, Succession, TransferReason};
 use crate::service::MemberService;
 
-/// Number of measurement intervals for which a handicap must last. It exceeds the time for which one pause affects the means.
-const HANDICAP_INTERVALS: u32 = 15;
+/// Number of measurement intervals for which a penalty must last. It exceeds the time for which one pause affects the means.
+const PENALTY_INTERVALS: u32 = 15;
 /// The same for a server of higher priority, which may just have started.
 const PRIORITY_INTERVALS: u32 = 5;
 /// Time after which a transfer has failed, and the next automatic one may start.
 const TRANSFER_MS: Millis = Millis(10_000);
-/// Time for which a server that has given up leadership for a handicap does not get it back. It grows with each repetition.
+/// Time for which a server that has given up leadership for a penalty does not get it back. It grows with each repetition.
 const FIRST_SUSPENSION_MS: Millis = Millis(60_000);
 const LONGEST_SUSPENSION_MS: Millis = Millis(64 * 60_000);
 /// Time for which a leader that has failed must stay connected before it gets leadership back. It grows with each repetition.
@@ -64,11 +64,11 @@ impl Backoff {
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     transfer: Option<Transfer>,
-    /// Each interval with a handicap, or with a preferred server, adds 1. Any other subtracts 2.
-    handicapped: u32,
+    /// Each interval with a penalty, or with a preferred server, adds 1. Any other subtracts 2.
+    penalized: u32,
     outranked: u32,
     stopping_until: MonoTime,
-    /// The last suspension, as for a handicap.
+    /// The last suspension, as for a penalty.
     last_suspension: Option<Backoff>,
     placed_term: Term,
     without_alternative_since: Option<MonoTime>,
@@ -147,8 +147,8 @@ impl Placement {
         } else {
             self.transfer(target.node, TransferReason::Requested, replicator, now);
         }
-        let handicap = succession.handicap_of(target).filter(|_| settings.avoids_bad_leader);
-        Ok(Move { server: target.server, handicap })
+        let penalty = succession.penalty_of(target).filter(|_| settings.avoids_bad_leader);
+        Ok(Move { server: target.server, penalty })
     }
 
     /// Transfers leadership to a voter that `lines` list.
@@ -191,7 +191,7 @@ impl Placement {
             choice.filter(|_| *count == limit)
         };
         let healthier = succession.healthier().filter(|_| health_counts);
-        let healthier = lasting(&mut self.handicapped, HANDICAP_INTERVALS, healthier);
+        let healthier = lasting(&mut self.penalized, PENALTY_INTERVALS, healthier);
         let preferred = succession.preferred(health_counts).filter(|_| !is_placed);
         let preferred = lasting(&mut self.outranked, PRIORITY_INTERVALS, preferred);
         if let Some((node, reason)) = succession.instead_of_unwilling().or(healthier).or(preferred)
@@ -217,7 +217,7 @@ impl Placement {
         replicator.transfer_leadership(to);
     }
 
-    /// Puts the previous leader on probation if it has failed. It cannot do that itself, as it does for a handicap.
+    /// Puts the previous leader on probation if it has failed. It cannot do that itself, as it does for a penalty.
     fn note_failed_leader(&mut self, leader: NodeId, peers: &Peers, now: MonoTime) {
         let Some(previous) = self.last_leader.replace(leader).filter(|&it| it != leader) else {
             return;
@@ -239,14 +239,12 @@ impl Placement {
         now: MonoTime,
     ) {
         self.note_failed_leader(leader, peers, now);
-        (self.handicapped, self.outranked) = (0, 0);
+        (self.penalized, self.outranked) = (0, 0);
         let transfer = self.transfer.take_if(|transfer| transfer.term < term);
         let Some(Transfer { reason, .. }) = transfer.filter(|transfer| transfer.to == leader) else { return };
         match reason {
             TransferReason::Requested => self.placed_term = term,
-            TransferReason::Handicap(_) | TransferReason::Disk | TransferReason::Unlisted => {
-                self.suspend(now)
-            }
+            TransferReason::Penalty(_) | TransferReason::Disk | TransferReason::Unlisted => self.suspend(now),
             TransferReason::Drained | TransferReason::Priority => {}
         }
         if let Some(link) = peers.link(leader) {

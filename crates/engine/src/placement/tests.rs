@@ -52,9 +52,9 @@ fn succession(view: &ServiceView) -> Succession<'_> {
     }
 }
 
-fn fault(succession: &Succession<'_>) -> Option<HandicapKind> {
+fn fault(succession: &Succession<'_>) -> Option<PenaltyKind> {
     succession.healthier().map(|(_, reason)| match reason {
-        TransferReason::Handicap(handicap) => handicap.kind,
+        TransferReason::Penalty(penalty) => penalty.kind,
         other => panic!("{other:?}"),
     })
 }
@@ -63,9 +63,9 @@ fn fault(succession: &Succession<'_>) -> Option<HandicapKind> {
 fn each_fault_is_recognized_unless_all_servers_have_it() {
     type Fault = fn(&mut ServiceView, u64);
     let faults: [(Fault, _); 3] = [
-        (|view, node| set_links(view, node, 80, 81), HandicapKind::Distant),
-        (|view, node| set_links(view, node, 0, 40), HandicapKind::Lossy),
-        (|view, node| report(view, node).times.scheduling = Millis(30), HandicapKind::Throttled),
+        (|view, node| set_links(view, node, 80, 81), PenaltyKind::Distant),
+        (|view, node| set_links(view, node, 0, 40), PenaltyKind::Lossy),
+        (|view, node| report(view, node).times.scheduling = Millis(30), PenaltyKind::Throttled),
     ];
     for (inject, kind) in faults {
         let mut view = view();
@@ -105,7 +105,7 @@ fn health_outranks_priority_and_leaves_a_gap_between_the_two_decisions() {
         report(&mut view, 3).priority = 9;
         let succession = succession(&view);
         assert_eq!(succession.preferred(true).is_some(), distance <= 1, "{distance}");
-        assert_eq!(succession.handicap_of(&view.members[2]).is_some(), distance > 3, "{distance}");
+        assert_eq!(succession.penalty_of(&view.members[2]).is_some(), distance > 3, "{distance}");
         assert_eq!(succession.preferred(false), Some((NodeId(3), TransferReason::Priority)));
     }
 }

@@ -261,8 +261,8 @@ fn failures(plan: &Plan) -> u64 {
 
 /// Counts the conditions that justify one transfer of leadership: those that last, and affect only some servers.
 fn bad_leaders(plan: &Plan) -> u64 {
-    let handicaps = plan.conditions.iter().filter(|c| matches!(c.fault, Fault::Link(_) | Fault::Cpu(_)));
-    handicaps.filter(|c| c.on != Target::All && c.lasts.unwrap_or(plan.length) > PLACEMENT / 2).count() as u64
+    let penalties = plan.conditions.iter().filter(|c| matches!(c.fault, Fault::Link(_) | Fault::Cpu(_)));
+    penalties.filter(|c| c.on != Target::All && c.lasts.unwrap_or(plan.length) > PLACEMENT / 2).count() as u64
 }
 
 fn worst(outcome: &Outcome, figure: impl Fn(&Probe) -> f64) -> f64 {

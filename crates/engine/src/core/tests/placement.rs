@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::{HandicapKind, Move, MoveRefusal, Obstacle, ServiceTimes, TransferReason};
+use crate::{Move, MoveRefusal, Obstacle, PenaltyKind, ServiceTimes, TransferReason};
 
 impl World {
     /// Three nodes that have exchanged their measurements. Node 1 leads.
@@ -72,7 +72,7 @@ fn priorities_place_the_leader_until_an_operator_does() {
     let mut world = World::measured();
     world.core(3).settings.placement.priority = 5;
     world.pass(Millis(10_000));
-    assert_eq!(world.move_leader(3, 2), Ok(Move { server: 2.into(), handicap: None }));
+    assert_eq!(world.move_leader(3, 2), Ok(Move { server: 2.into(), penalty: None }));
     world.pass(Millis(30_000));
     assert_eq!(world.transfers(), [(1, 3, TransferReason::Priority), (3, 2, TransferReason::Requested)]);
 }
@@ -116,7 +116,7 @@ fn a_throttled_leader_is_replaced_whatever_its_priority_unless_that_is_turned_of
         assert_eq!(world.transfers(), [], "a short fault moves nothing");
         world.pass(Millis(200_000));
         let is_throttled =
-            |reason| matches!(reason, TransferReason::Handicap(it) if it.kind == HandicapKind::Throttled);
+            |reason| matches!(reason, TransferReason::Penalty(it) if it.kind == PenaltyKind::Throttled);
         let transfers: Vec<_> =
             world.transfers().into_iter().map(|(from, _, why)| (from, is_throttled(why))).collect();
         assert_eq!(transfers, Vec::from_iter(avoids_bad_leader.then_some((1, true))));

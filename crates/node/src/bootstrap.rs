@@ -118,11 +118,6 @@ pub enum PeerStatus {
 }
 
 impl PeerStatus {
-    /// The name of `Uninitialized` in release 0.2.0.
-    #[doc(hidden)]
-    #[allow(non_upper_case_globals)]
-    pub const Unborn: PeerStatus = PeerStatus::Uninitialized;
-
     /// Returns the status of `node`, which claims the id `server`, according to `state`. `has_cluster_id` is set if the node
     /// has this cluster's id.
     pub fn of(server: ServerId, node: NodeId, has_cluster_id: bool, state: &State) -> PeerStatus {

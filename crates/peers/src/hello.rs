@@ -181,11 +181,6 @@ pub enum Greeting {
 pub struct BadGreeting(pub(crate) &'static str);
 
 impl RefusalCode {
-    /// The name of `Uninitialized` in release 0.2.0.
-    #[doc(hidden)]
-    #[allow(non_upper_case_globals)]
-    pub const Unborn: RefusalCode = RefusalCode::Uninitialized;
-
     fn to_byte(self) -> u8 {
         match self {
             RefusalCode::OtherCluster => 1,

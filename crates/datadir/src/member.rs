@@ -71,7 +71,7 @@ impl<'a> Member<'a> {
             .discard(restored.data.data_dir.snapshot_dir(), NodeId(identity.node_id))?;
         drop(restored);
         match self.start()? {
-            StartupState::Uninitialized(unborn) => self.initialize(unborn, identity, None),
+            StartupState::Uninitialized(uninitialized) => self.initialize(uninitialized, identity, None),
             StartupState::Data(_) => {
                 Err(DataError::Inconsistent("the data was replaced during the start".to_owned()).into())
             }
@@ -81,15 +81,15 @@ impl<'a> Member<'a> {
     /// Initializes the data of a node that has bootstrapped a cluster with `state`, or has joined one.
     pub fn initialize(
         &mut self,
-        unborn: Uninitialized,
+        uninitialized: Uninitialized,
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<Recovered, RecoveryError> {
         if let Some(cluster_id) = self.foreign_data.filter(|&cluster_id| cluster_id != identity.cluster_id) {
             return Err(RecoveryError::OtherEnsemble { dir: self.config.data_dir.clone(), cluster_id });
         }
-        let _no_import = remove_interrupted_import(self.config, &unborn.dir_state)?;
-        recovery::data_paths(self.config).initialize(self, unborn, identity, state)
+        let _no_import = remove_interrupted_import(self.config, &uninitialized.dir_state)?;
+        recovery::data_paths(self.config).initialize(self, uninitialized, identity, state)
     }
 }
 
@@ -216,9 +216,9 @@ mod tests {
         Member::new(config, 1.into(), &StartupStatus::default()).start().unwrap()
     }
 
-    fn unborn(config: &DataConfig) -> Uninitialized {
-        let StartupState::Uninitialized(unborn) = start(config) else { panic!("there is data") };
-        unborn
+    fn uninitialized(config: &DataConfig) -> Uninitialized {
+        let StartupState::Uninitialized(uninitialized) = start(config) else { panic!("there is data") };
+        uninitialized
     }
 
     fn data(config: &DataConfig) -> ostler_node::Recovered {
@@ -227,10 +227,13 @@ mod tests {
     }
 
     /// Joins a cluster.
-    fn begin_life(config: &DataConfig, unborn: Uninitialized) -> Result<Identity, RecoveryError> {
-        let identity = Identity { cluster_id: 7, node_id: unborn.node.0 };
-        let read =
-            Member::new(config, 1.into(), &StartupStatus::default()).initialize(unborn, identity, None)?;
+    fn begin_life(config: &DataConfig, uninitialized: Uninitialized) -> Result<Identity, RecoveryError> {
+        let identity = Identity { cluster_id: 7, node_id: uninitialized.node.0 };
+        let read = Member::new(config, 1.into(), &StartupStatus::default()).initialize(
+            uninitialized,
+            identity,
+            None,
+        )?;
         assert_eq!(read.data.identity, identity);
         Ok(identity)
     }
@@ -248,11 +251,11 @@ mod tests {
                 .unwrap();
             drop(data_dir);
             let mut member = Member::new(&config, 1.into(), &waits_for);
-            let StartupState::Uninitialized(unborn) = member.start().unwrap() else {
+            let StartupState::Uninitialized(uninitialized) = member.start().unwrap() else {
                 panic!("the data is server 2's")
             };
-            let identity = Identity { cluster_id: 7, node_id: unborn.node.0 };
-            assert_eq!(member.initialize(unborn, identity, None).is_ok(), is_set_aside);
+            let identity = Identity { cluster_id: 7, node_id: uninitialized.node.0 };
+            assert_eq!(member.initialize(uninitialized, identity, None).is_ok(), is_set_aside);
             let now = recovery::open(&config).unwrap().identity().unwrap().unwrap();
             assert_eq!(now.node_id == 8, !is_set_aside);
         }
@@ -292,12 +295,12 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
         let old = damaged(&config);
-        let first = unborn(&config);
+        let first = uninitialized(&config);
         assert!(matches!(&first.prior_data, PriorData::Lost(why) if why.contains("is corrupt at offset")));
         assert_ne!(first.node.0, old.node_id, "its votes are forgotten");
         let node = first.node;
         drop(first);
-        let again = unborn(&config);
+        let again = uninitialized(&config);
         assert_eq!(again.node, node, "the ensemble may know it already");
         let ours = config.data_dir.join(SUBDIRECTORY);
         assert!(ours.join("identity").exists(), "nothing is touched yet");
@@ -316,11 +319,11 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
         let identity = damaged(&config);
-        let node = unborn(&config).node;
+        let node = uninitialized(&config).node;
         flip(&config);
         assert_eq!(data(&config).identity, identity, "the damage is gone");
         lost_data::mark(&config.data_dir, true, "it is old").unwrap();
-        let old = unborn(&config);
+        let old = uninitialized(&config);
         assert_eq!((old.node, old.prior_data), (node, PriorData::Lost("it is old".to_owned())));
     }
 
@@ -329,13 +332,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
         std::fs::create_dir(config.data_dir.join(IMPORT_WORK_DIR)).unwrap();
-        let lost = unborn(&config);
+        let lost = uninitialized(&config);
         assert!(matches!(lost.prior_data, PriorData::Lost(_)));
         assert!(!config.data_dir.join(SUBDIRECTORY).exists(), "the import can be made again");
         let importing = new_data::lock(&config.data_dir).unwrap();
         assert!(matches!(begin_life(&config, lost), Err(RecoveryError::Unfinished(_))));
         drop(importing);
-        begin_life(&config, unborn(&config)).unwrap();
+        begin_life(&config, uninitialized(&config)).unwrap();
         assert!(!config.data_dir.join(IMPORT_WORK_DIR).exists());
     }
 
@@ -343,14 +346,14 @@ mod tests {
     fn an_empty_disk_is_new_and_one_that_was_emptied_after_a_loss_is_not() {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
-        let Uninitialized { node: other, prior_data: past, .. } = unborn(&config);
+        let Uninitialized { node: other, prior_data: past, .. } = uninitialized(&config);
         assert_eq!(past, PriorData::New);
         let root = tempfile::tempdir().unwrap();
         let config = self::config(&root);
         damaged(&config);
-        let node = unborn(&config).node;
+        let node = uninitialized(&config).node;
         std::fs::remove_dir_all(config.data_dir.join(SUBDIRECTORY)).unwrap();
-        let emptied = unborn(&config);
+        let emptied = uninitialized(&config);
         assert!(emptied.node == node && node != other && matches!(emptied.prior_data, PriorData::Lost(_)));
     }
 
@@ -358,11 +361,11 @@ mod tests {
     fn a_member_takes_over_zookeeper_data_and_stops_if_zookeeper_wrote_since() {
         let ((root, config), waits_for) = (take_over::tests::volume("stopped"), StartupStatus::default());
         let mut member = Member::new(&config, 1.into(), &waits_for);
-        let Ok(StartupState::Uninitialized(unborn)) = member.start() else {
+        let Ok(StartupState::Uninitialized(uninitialized)) = member.start() else {
             panic!("there is no data of ours")
         };
-        assert_eq!(unborn.prior_data, PriorData::ZooKeeper(member.volume.unwrap().age));
-        begin_life(&config, unborn).unwrap();
+        assert_eq!(uninitialized.prior_data, PriorData::ZooKeeper(member.volume.unwrap().age));
+        begin_life(&config, uninitialized).unwrap();
         data(&config);
         std::fs::write(root.path().join("version-2/log.ffff"), "").unwrap();
         assert!(matches!(

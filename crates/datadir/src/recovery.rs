@@ -97,14 +97,14 @@ pub fn write_founding(
     Ok(ostler_node::write_initial_state(data_dir, identity, state, log_options(config), now)?)
 }
 
-/// Bootstraps a standalone server from `state`. `unborn` is the node id of an interrupted earlier attempt.
+/// Bootstraps a standalone server from `state`. `uninitialized` is the node id of an interrupted earlier attempt.
 pub fn bootstrap_standalone(
     data_dir: &DataDir,
-    unborn: Option<NodeId>,
+    uninitialized: Option<NodeId>,
     mut state: Box<State>,
     config: &DataConfig,
 ) -> Result<(), RecoveryError> {
-    let (home, node_id) = (data_paths(config), unborn.unwrap_or_else(|| NodeId(random_id())));
+    let (home, node_id) = (data_paths(config), uninitialized.unwrap_or_else(|| NodeId(random_id())));
     // Until the data is complete, the next start removes it and retries.
     home.mark_uninitialized(data_dir, node_id)?;
     write_founding(data_dir, Identity::for_new_cluster(random_id(), node_id.0), &mut state, config)?;

@@ -56,8 +56,8 @@ pub fn open_standalone(
     }
     let data_dir = recovery::open_beside_zookeeper(config)?;
     let home = recovery::data_paths(config);
-    let unborn = home.uninitialized_node(&data_dir)?;
-    if unborn.is_none() && !data_dir.is_fresh()? {
+    let uninitialized = home.uninitialized_node(&data_dir)?;
+    if uninitialized.is_none() && !data_dir.is_fresh()? {
         check_unchanged(config)?;
         return Ok(data_dir);
     }
@@ -68,7 +68,7 @@ pub fn open_standalone(
         ZooKeeperData::TakenBefore(signs) => return Err(RecoveryError::TakenOverAndLost(signs)),
     };
     volume.bootstrap(BTreeMap::new(), |state| {
-        recovery::bootstrap_standalone(&data_dir, unborn, state, config)
+        recovery::bootstrap_standalone(&data_dir, uninitialized, state, config)
     })?;
     fence_and_record(config)?;
     Ok(data_dir)

@@ -322,11 +322,11 @@ impl DataPaths {
     pub fn initialize<H: StartupHooks>(
         &self,
         hooks: &mut H,
-        unborn: Uninitialized,
+        uninitialized: Uninitialized,
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<H::Data, H::Error> {
-        let data_dir = self.prepare_empty_dir(hooks, unborn)?;
+        let data_dir = self.prepare_empty_dir(hooks, uninitialized)?;
         let snapshot_dir = data_dir.snapshot_dir().to_owned();
         if let Some(mut state) = state {
             write_initial_state(&data_dir, identity, &mut state, self.log, hooks.now().0)?;
@@ -458,9 +458,9 @@ mod tests {
             self.paths.clone().start(self).unwrap()
         }
 
-        fn unborn(&mut self) -> Uninitialized {
-            let StartupState::Uninitialized(unborn) = self.start() else { panic!("there is data") };
-            unborn
+        fn uninitialized(&mut self) -> Uninitialized {
+            let StartupState::Uninitialized(uninitialized) = self.start() else { panic!("there is data") };
+            uninitialized
         }
 
         fn data(&mut self) -> Recovered {
@@ -469,10 +469,14 @@ mod tests {
         }
 
         /// Bootstraps a cluster with this node, or joins one.
-        fn begin_life(&mut self, unborn: Uninitialized, bootstraps: bool) -> Result<Recovered, DataError> {
-            let identity = Identity { cluster_id: 9, node_id: unborn.node.0 };
+        fn begin_life(
+            &mut self,
+            uninitialized: Uninitialized,
+            bootstraps: bool,
+        ) -> Result<Recovered, DataError> {
+            let identity = Identity { cluster_id: 9, node_id: uninitialized.node.0 };
             let state = bootstraps.then(|| Box::new(initial_state(BTreeMap::new(), 7, 1)));
-            self.paths.clone().initialize(self, unborn, identity, state)
+            self.paths.clone().initialize(self, uninitialized, identity, state)
         }
 
         fn write_entries(&mut self) {
@@ -510,10 +514,10 @@ mod tests {
                 if has_lost {
                     first.lose_data();
                 }
-                let unborn = first.unborn();
-                let node = unborn.node;
+                let uninitialized = first.uninitialized();
+                let node = uninitialized.node;
                 disk.fail_at(operation, Fault::Crash);
-                let born = first.begin_life(unborn, bootstraps);
+                let born = first.begin_life(uninitialized, bootstraps);
                 let has_crashed = disk.crashed();
                 assert_ne!(has_crashed, born.is_ok());
                 drop(born);
@@ -531,11 +535,15 @@ mod tests {
                         assert_eq!(data.log_tail.applied.0, u64::from(bootstraps), "{what}");
                         outcomes.insert("initialized");
                     }
-                    StartupState::Uninitialized(unborn) => {
+                    StartupState::Uninitialized(uninitialized) => {
                         assert!(has_crashed, "{what}: already initialized");
-                        assert_eq!(unborn.node, node, "{what}");
-                        assert_eq!(matches!(unborn.prior_data, PriorData::Lost(_)), has_lost, "{what}");
-                        let data = next.begin_life(unborn, bootstraps).unwrap();
+                        assert_eq!(uninitialized.node, node, "{what}");
+                        assert_eq!(
+                            matches!(uninitialized.prior_data, PriorData::Lost(_)),
+                            has_lost,
+                            "{what}"
+                        );
+                        let data = next.begin_life(uninitialized, bootstraps).unwrap();
                         assert_eq!(data.identity.node_id, node.0, "{what}");
                         drop(data);
                         next.data();
@@ -569,12 +577,12 @@ mod tests {
                     StartupState::Data(data) => {
                         assert_eq!((data.identity, data.last().0, has_crashed), (OLD, 3, true))
                     }
-                    StartupState::Uninitialized(unborn) => {
+                    StartupState::Uninitialized(uninitialized) => {
                         assert!(
-                            unborn.prior_data == PriorData::New && unborn.node.0 != OLD.node_id,
+                            uninitialized.prior_data == PriorData::New && uninitialized.node.0 != OLD.node_id,
                             "seed {seed}"
                         );
-                        assert_eq!(next.begin_life(unborn, false).unwrap().last().0, 0, "seed {seed}");
+                        assert_eq!(next.begin_life(uninitialized, false).unwrap().last().0, 0, "seed {seed}");
                         outcomes.insert(has_crashed);
                     }
                 }
@@ -608,7 +616,7 @@ mod tests {
         let mut server = server(&disk, "/data", 100);
         server.write_entries();
         server.flip_bit(&disk);
-        let first = server.unborn();
+        let first = server.uninitialized();
         assert!(
             matches!(&first.prior_data, PriorData::Lost(why) if why.contains("is corrupt at offset")),
             "{:?}",
@@ -616,7 +624,7 @@ mod tests {
         );
         let node = first.node;
         drop(first);
-        assert_eq!(server.unborn().node, node, "the ensemble may know it already");
+        assert_eq!(server.uninitialized().node, node, "the ensemble may know it already");
         server.flip_bit(&disk);
         assert_eq!(server.data().identity, OLD, "the damage is gone");
     }
@@ -631,17 +639,17 @@ mod tests {
             let disk = damaged.fork();
             let mut server = server(&disk, "/log", 200);
             let is_marked = || LostData::is_marked(&disk, Path::new("/data"));
-            let unborn = server.unborn();
-            let node = unborn.node;
+            let uninitialized = server.uninitialized();
+            let node = uninitialized.node;
             disk.fail_at(operation, Fault::Crash);
-            if server.begin_life(unborn, true).is_ok() {
+            if server.begin_life(uninitialized, true).is_ok() {
                 assert!(!is_marked());
                 break;
             }
             disk.kill();
             match server.start() {
-                StartupState::Uninitialized(unborn) => {
-                    assert_eq!((unborn.node, is_marked()), (node, true), "{operation}")
+                StartupState::Uninitialized(uninitialized) => {
+                    assert_eq!((uninitialized.node, is_marked()), (node, true), "{operation}")
                 }
                 StartupState::Data(data) => {
                     let found = (data.identity.node_id, data.last(), is_marked());
@@ -666,7 +674,7 @@ mod tests {
     fn standalone_data_written_after_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let node_id = server.unborn().node.0;
+        let node_id = server.uninitialized().node.0;
         let paths = server.paths.clone();
         drop(server.read(paths.open().unwrap(), Identity { cluster_id: 9, node_id }).unwrap());
         let data_dir = paths.open().unwrap();
@@ -684,29 +692,29 @@ mod tests {
     fn data_written_under_the_identity_of_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let identity = Identity { cluster_id: 9, node_id: server.unborn().node.0 };
+        let identity = Identity { cluster_id: 9, node_id: server.uninitialized().node.0 };
         let mut used = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = [1, 2].map(|index| Entry { term: 1, index, ..Entry::default() }).into();
         used.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
         drop(used);
         let data = server.data();
         assert_eq!((data.identity, data.log_tail.entries.len()), (identity, 2));
-        let unborn = disk.contents(&data.data_dir.snapshot_dir().join(UNINITIALIZED_FILE));
-        assert_eq!(unborn, None, "if corrupted, the log would be removed as a bootstrap leftover");
+        let uninitialized = disk.contents(&data.data_dir.snapshot_dir().join(UNINITIALIZED_FILE));
+        assert_eq!(uninitialized, None, "if corrupted, the log would be removed as a bootstrap leftover");
     }
 
     #[test]
     fn restarted_bootstrap_removes_only_its_own_files() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/log", 100);
-        let node = server.unborn().node;
+        let node = server.uninitialized().node;
         let dirs = ["/data", "/log"].map(|dir| Path::new(dir).join(SUBDIRECTORY));
         for dir in &dirs {
             for name in [SECRET_FILE, "1.wal", "1.snap", "1.tmp", "notes"] {
                 files::write(&disk, &dir.join(name), "x").unwrap();
             }
         }
-        assert_eq!(server.unborn().node, node);
+        assert_eq!(server.uninitialized().node, node);
         let left =
             |dir| disk.list(dir).unwrap().into_iter().filter(|name| name != "lock").collect::<Vec<_>>();
         assert_eq!(left(&dirs[0]), ["notes", UNINITIALIZED_FILE]);
@@ -718,18 +726,18 @@ mod tests {
         for text in ["", "0000000", "?"] {
             let disk = SimDisk::new(1);
             let mut server = server(&disk, "/data", 100);
-            let node = server.unborn().node;
+            let node = server.uninitialized().node;
             disk.damage(&Path::new("/data").join(SUBDIRECTORY).join(UNINITIALIZED_FILE), |bytes| {
                 *bytes = text.into()
             });
-            assert_eq!(server.unborn().node, NodeId(node.0 + 1), "{text}");
+            assert_eq!(server.uninitialized().node, NodeId(node.0 + 1), "{text}");
         }
     }
 
     /// Returns a server with an interrupted bootstrap and `entries` entries written under the leftover identity.
     fn interrupted(disk: &SimDisk, entries: u64) -> Server {
         let mut server = server(disk, "/data", 100);
-        let identity = Identity { cluster_id: 9, node_id: server.unborn().node.0 };
+        let identity = Identity { cluster_id: 9, node_id: server.uninitialized().node.0 };
         let mut data = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = (1..=entries).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
         data.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
@@ -738,7 +746,7 @@ mod tests {
 
     #[test]
     fn the_first_entry_of_a_cluster_is_no_history() {
-        assert!(matches!(interrupted(&SimDisk::new(1), 1).unborn().prior_data, PriorData::New));
+        assert!(matches!(interrupted(&SimDisk::new(1), 1).uninitialized().prior_data, PriorData::New));
     }
 
     #[test]
@@ -763,11 +771,11 @@ mod tests {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         server.lose_data();
-        let unborn = server.unborn();
-        assert_eq!(unborn.prior_data, PriorData::Lost("it is old".to_owned()));
-        assert_ne!(unborn.node.0, OLD.node_id);
+        let uninitialized = server.uninitialized();
+        assert_eq!(uninitialized.prior_data, PriorData::Lost("it is old".to_owned()));
+        assert_ne!(uninitialized.node.0, OLD.node_id);
         assert_eq!(server.aside, []);
-        server.begin_life(unborn, false).unwrap();
+        server.begin_life(uninitialized, false).unwrap();
         let [aside] = &server.aside[..] else { panic!("{:?}", server.aside) };
         assert_eq!(disk.contents(&aside.dir.join("reason")).unwrap(), b"it is old\n");
     }
@@ -784,9 +792,9 @@ mod tests {
         assert!(!LostData::is_marked(&disk, &paths.data_dir));
 
         let node = paths.mark(&mut server, true, "it is old").unwrap().node;
-        let unborn = server.unborn();
-        assert_eq!(unborn.node, node);
-        assert_eq!(server.begin_life(unborn, false).unwrap().identity.node_id, node.0);
+        let uninitialized = server.uninitialized();
+        assert_eq!(uninitialized.node, node);
+        assert_eq!(server.begin_life(uninitialized, false).unwrap().identity.node_id, node.0);
     }
 
     #[test]
@@ -794,12 +802,12 @@ mod tests {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         let say = || files::write(&disk, &Path::new("/data").join(NEW_ENSEMBLE_FILE), "").unwrap();
-        drop(server.unborn());
+        drop(server.uninitialized());
         assert!(!server.paths.has_new_ensemble_file());
         say();
-        let unborn = server.unborn();
+        let uninitialized = server.uninitialized();
         assert!(server.paths.has_new_ensemble_file());
-        server.begin_life(unborn, true).unwrap();
+        server.begin_life(uninitialized, true).unwrap();
         assert!(!server.paths.has_new_ensemble_file());
         // A marker created on an initialized server must be removed, or it would take effect after a later data loss.
         say();

@@ -203,8 +203,8 @@ impl Dialer {
         };
         self.shared.locate(&connection.hello.from);
         self.shared.learn_name_default(&connection.hello, is_trusted);
-        let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
-        if unborn || connection.hello.from.cluster_id.is_none() {
+        let uninitialized = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
+        if uninitialized || connection.hello.from.cluster_id.is_none() {
             self.log_success(connection.route);
             let OutboundConnection { hello, standing, name, .. } = connection;
             if hello.from.cluster_id.is_none() {

@@ -451,13 +451,13 @@ mod tests {
 
     #[test]
     fn greetings_read_back() {
-        let unborn = Hello { from: Myself { cluster_id: None, ..myself(3) }, ..hello() };
+        let uninitialized = Hello { from: Myself { cluster_id: None, ..myself(3) }, ..hello() };
         for greeting in [
             Greeting::Hello(hello()),
             Greeting::Hello(Hello { purpose: Purpose::Snapshot, ..hello() }),
             Greeting::Hello(Hello { purpose: Purpose::Question, ..hello() }),
             Greeting::Hello(Hello { purpose: Purpose::Offer, ..hello() }),
-            Greeting::Answer { hello: unborn, version: 1, standing: PeerStatus::Uninitialized },
+            Greeting::Answer { hello: uninitialized, version: 1, standing: PeerStatus::Uninitialized },
             Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Member },
             Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Unknown },
             Greeting::Answer { hello: hello(), version: 1, standing: PeerStatus::Replaceable { node_id: 9 } },

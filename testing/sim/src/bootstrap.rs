@@ -28,7 +28,7 @@ const OPERATIONS: u64 = 60;
 
 /// A running server that has not joined a cluster yet.
 pub(crate) struct Discovering {
-    unborn: Uninitialized,
+    uninitialized: Uninitialized,
     nursery: Discovery,
     /// The state that it reports to other servers.
     says: String,
@@ -130,7 +130,7 @@ impl World {
                 }
                 self.run(server, data);
             }
-            Ok(StartupState::Uninitialized(unborn)) => self.start_discovery(server, unborn),
+            Ok(StartupState::Uninitialized(uninitialized)) => self.start_discovery(server, uninitialized),
             Err(error) => self.does_not_start(server, &error.to_string()),
         }
     }
@@ -145,10 +145,10 @@ impl World {
         ends
     }
 
-    fn start_discovery(&mut self, server: usize, unborn: Uninitialized) {
+    fn start_discovery(&mut self, server: usize, uninitialized: Uninitialized) {
         // An old copy of a disk names a node that has been a member since. Only a leader can detect that.
-        let is_outdated = self.servers[server].is_suspect && self.servers[server].node == unborn.node;
-        match &unborn.prior_data {
+        let is_outdated = self.servers[server].is_suspect && self.servers[server].node == uninitialized.node;
+        match &uninitialized.prior_data {
             PriorData::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
                     format!("server {} cannot use its data, although it is not corrupt: {why}", server + 1);
@@ -166,14 +166,15 @@ impl World {
             _ => self.note(format_args!("s{} starts with an empty disk", server + 1)),
         }
         let machine = &mut self.servers[server];
-        (machine.node, machine.is_uninitialized) = (unborn.node, true);
+        (machine.node, machine.is_uninitialized) = (uninitialized.node, true);
         (machine.is_suspect, machine.has_corrupt_snapshot) = (is_outdated, false);
         let me: ServerId = machine.id.into();
         let servers = machine.lines.clone();
-        let says = announcement(&servers, me, &unborn.prior_data);
+        let says = announcement(&servers, me, &uninitialized.prior_data);
         let now = machine.clock.now(self.now);
-        let nursery = Discovery::new((me, unborn.node), servers, unborn.prior_data.clone(), now);
-        machine.discovering = Some(Discovering { unborn, nursery, says });
+        let nursery =
+            Discovery::new((me, uninitialized.node), servers, uninitialized.prior_data.clone(), now);
+        machine.discovering = Some(Discovering { uninitialized, nursery, says });
         let incarnation = machine.incarnation;
         self.at(0, Event::Discovery { server, incarnation });
     }
@@ -203,7 +204,7 @@ impl World {
             if self.servers[peer].process.is_none() || self.servers[peer].is_standalone() || is_taken {
                 continue;
             }
-            self.send_to_core(peer, CoreMessage::Unborn { server: id, node });
+            self.send_to_core(peer, CoreMessage::Uninitialized { server: id, node });
             let standing = self.standing(peer, id, node, false);
             if let Some(birth) = self.servers[server].handle_discovery(caller, Some(standing), at) {
                 return self.initialize(server, birth);
@@ -235,12 +236,12 @@ impl World {
         let state = members.map(|members| Box::new(ostler_node::initial_state(members, 7, BOOTSTRAP_MS)));
         let record_bootstrap = state.is_some();
         let ends = self.may_end_at(server, CRASH_AT_BOOTSTRAP_PERCENT);
-        let Discovering { unborn, .. } =
+        let Discovering { uninitialized, .. } =
             self.servers[server].discovering.take().expect("the server is uninitialized");
         let home = self.servers[server].home();
         let mut host =
             SimStartup { home: &home, random: &mut self.random, at: self.now, discards_unused_data: false };
-        let born = home.initialize(&mut host, unborn, identity, state);
+        let born = home.initialize(&mut host, uninitialized, identity, state);
         let machine = &mut self.servers[server];
         if machine.disk.crashed() {
             self.note(format_args!("s{} ends while it {what}", server + 1));

@@ -165,7 +165,7 @@ pub(crate) enum CoreMessage {
         node: NodeId,
     },
     /// An uninitialized server has sent its Hello.
-    Unborn {
+    Uninitialized {
         server: u8,
         node: NodeId,
     },

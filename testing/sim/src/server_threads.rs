@@ -222,7 +222,7 @@ impl World {
                 }
             }
             CoreMessage::Gone { node } => core.link_down(node, true, now),
-            CoreMessage::Unborn { server, node } => core.uninitialized_peer(server.into(), node, now),
+            CoreMessage::Uninitialized { server, node } => core.uninitialized_peer(server.into(), node, now),
             CoreMessage::Elsewhere { server: other, cluster } => {
                 if let Some(why) = process.rejoin.peer_in_other_cluster(other.into(), cluster, &core.status())
                 {

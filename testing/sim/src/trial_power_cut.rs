@@ -57,7 +57,7 @@ impl World {
                 self.promises.votes.are_kept(machine.node.0, tail.hard_state.term, tail.hard_state.vote.0)?;
                 return self.promises.durable.are_kept(machine.node.0, snapshot_index(&data), &log);
             }
-            Ok(StartupState::Uninitialized(unborn)) => format!("{:?}", unborn.prior_data),
+            Ok(StartupState::Uninitialized(uninitialized)) => format!("{:?}", uninitialized.prior_data),
             Err(error) => error.to_string(),
         };
         violation!(Durable, "server {} could not use its data after {failure}: {why}", server + 1)

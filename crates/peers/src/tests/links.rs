@@ -170,9 +170,9 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
 
 #[test]
 fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
-    let unborn = |id| Myself { cluster_id: None, ..myself(id) };
-    let mut one = Server::with(PeerSettings::default(), unborn(1), PeerStatus::Member);
-    let mut two = Server::with(PeerSettings::default(), unborn(2), PeerStatus::Member);
+    let uninitialized = |id| Myself { cluster_id: None, ..myself(id) };
+    let mut one = Server::with(PeerSettings::default(), uninitialized(1), PeerStatus::Member);
+    let mut two = Server::with(PeerSettings::default(), uninitialized(2), PeerStatus::Member);
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
     let standing_of = |server: &mut Server| {
@@ -182,7 +182,7 @@ fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
         })
     };
     assert_eq!(standing_of(&mut one), PeerStatus::Uninitialized);
-    assert_eq!(two.wait_heard(1).from, unborn(1));
+    assert_eq!(two.wait_heard(1).from, uninitialized(1));
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);
     // Server 1 bootstraps the cluster.
     one.peers.set_myself(myself(1));
@@ -215,12 +215,12 @@ fn an_uninitialized_server_learns_which_node_it_may_replace() {
     assert_eq!(one.wait_heard(2).from.cluster_id, None);
     // The other way round it is the same: no link.
     one.peers.set_targets(vec![two.target()]);
-    one.wait("an unborn server's answer", |event| match event {
+    one.wait("an uninitialized server's answer", |event| match event {
         PeerEvent::Heard { standing: Some(PeerStatus::Uninitialized), hello, .. } => {
             assert_eq!(hello.from.cluster_id, None);
             Some(())
         }
-        PeerEvent::Up { .. } => panic!("a link to an unborn server"),
+        PeerEvent::Up { .. } => panic!("a link to an uninitialized server"),
         _ => None,
     });
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);

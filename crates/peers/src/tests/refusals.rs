@@ -179,10 +179,10 @@ fn an_id_whose_first_owner_is_connected() {
          stop the other one if this one replaces it",
     );
     // An uninitialized server with this id gets the same refusal.
-    let unborn = saying(Myself { node_id: 0xcc, incarnation: 6, cluster_id: None, ..myself(2) });
-    unborn.peers.set_targets(vec![one.target()]);
+    let uninitialized = saying(Myself { node_id: 0xcc, incarnation: 6, cluster_id: None, ..myself(2) });
+    uninitialized.peers.set_targets(vec![one.target()]);
     log.wait("with another disk (node 00000000000000d2, not 00000000000000cc)");
-    drop(unborn);
+    drop(uninitialized);
     // The second server is admitted after the first exits.
     drop(first);
     second.wait_up(1);

@@ -105,10 +105,10 @@ fn open_within(
         let member = Member::new(&config.data, ensemble.server_id, waits_for);
         let mut member = member.with_limits(limits).with_other_voters(ensemble.has_other_voters());
         return match member.start()? {
-            StartupState::Uninitialized(unborn) => initialize(
+            StartupState::Uninitialized(uninitialized) => initialize(
                 config,
                 ensemble,
-                (member, Candidate::Empty(unborn)),
+                (member, Candidate::Empty(uninitialized)),
                 (sender, events),
                 waits_for,
                 certificates,
@@ -132,17 +132,17 @@ fn open_within(
         };
     }
     let data_dir = take_over::open_standalone(&config.data, waits_for, limits.memory)?;
-    let mut unborn = home.uninitialized_node(&data_dir).map_err(RecoveryError::from)?;
-    let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
+    let mut uninitialized = home.uninitialized_node(&data_dir).map_err(RecoveryError::from)?;
+    let is_empty = uninitialized.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
     if is_empty && !autocreate::allows_empty_tree(&config.data) {
         return Err(RecoveryError::NoDatabase(config.data.data_dir.clone()).into());
     }
     if is_empty && !config.data.root_owners.is_empty() {
         let state = Box::new(new_tree::state(BTreeMap::new(), &config.data));
-        recovery::bootstrap_standalone(&data_dir, unborn.take(), state, &config.data)?;
+        recovery::bootstrap_standalone(&data_dir, uninitialized.take(), state, &config.data)?;
     }
     if config.is_standalone() {
-        if unborn.is_some() {
+        if uninitialized.is_some() {
             home.mark_initialized(&directory).map_err(RecoveryError::from)?;
         }
         let recovered = recovery::recover_within(data_dir, recovery::new_identity(), &config.data, limits)?;
@@ -156,14 +156,14 @@ fn open_within(
         return resume(config, ensemble, &directory, sender, certificates, recovered);
     }
     let ensemble = config.ensemble.as_ref().expect("a server without server lines is a standalone one");
-    if let Some(node) = unborn {
-        let unborn =
+    if let Some(node) = uninitialized {
+        let uninitialized =
             Uninitialized { node, prior_data: PriorData::New, dir_state: DataDirState::Empty(data_dir) };
         let member = Member::new(&config.data, ensemble.server_id, waits_for).with_limits(limits);
         return initialize(
             config,
             ensemble,
-            (member, Candidate::Empty(unborn)),
+            (member, Candidate::Empty(uninitialized)),
             (sender, events),
             waits_for,
             certificates,
@@ -211,7 +211,7 @@ fn initialize(
     certificates: &Arc<Certificates>,
 ) -> Result<Opened, BootstrapError> {
     let (node, prior_data) = match &candidate {
-        Candidate::Empty(unborn) => (unborn.node, unborn.prior_data.clone()),
+        Candidate::Empty(uninitialized) => (uninitialized.node, uninitialized.prior_data.clone()),
         // One restored directory may have been copied to all hosts.
         Candidate::Restored(_, backup) => {
             (NodeId(ostler_platform::random::random_id()), PriorData::Restored(*backup))
@@ -245,14 +245,15 @@ fn initialize(
     waits_for.lock().clear();
     let (volume, mut public_line) = (member.volume.take(), None);
     let recovered = match outcome.map(|outcome| (outcome, candidate)) {
-        Some((BootstrapOutcome::Bootstrapped(identity, members), Candidate::Empty(unborn))) => {
+        Some((BootstrapOutcome::Bootstrapped(identity, members), Candidate::Empty(uninitialized))) => {
             let recovered = match volume {
-                Some(volume) => {
-                    volume.bootstrap(members, |state| member.initialize(unborn, identity, Some(state)))?
-                }
+                Some(volume) => volume
+                    .bootstrap(members, |state| member.initialize(uninitialized, identity, Some(state)))?,
                 None => {
                     let state = new_tree::state(members, &config.data);
-                    member.initialize(unborn, identity, Some(Box::new(state))).inspect(|_| names.enable())?
+                    member
+                        .initialize(uninitialized, identity, Some(Box::new(state)))
+                        .inspect(|_| names.enable())?
                 }
             };
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
@@ -273,15 +274,15 @@ fn initialize(
         Some((BootstrapOutcome::Bootstrapped(..) | BootstrapOutcome::Restored(_), _)) => {
             unreachable!("a server starts a cluster only from the data that it has announced")
         }
-        Some((BootstrapOutcome::Joined(identity), Candidate::Empty(unborn))) => {
+        Some((BootstrapOutcome::Joined(identity), Candidate::Empty(uninitialized))) => {
             // The cluster's data is at least as new as the local ZooKeeper files.
             drop(volume);
             // The server finds out whether it is a member only from the log.
-            if has_configured_secret(config) && unborn.prior_data == PriorData::New {
+            if has_configured_secret(config) && uninitialized.prior_data == PriorData::New {
                 home.set_prospective(true).map_err(RecoveryError::from)?;
             }
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "joined a cluster");
-            member.initialize(unborn, identity, None)?
+            member.initialize(uninitialized, identity, None)?
         }
         None => ostler_platform::process::fatal(
             ostler_platform::process::EXIT_FAILURE,
@@ -511,19 +512,19 @@ mod tests {
 
     #[test]
     fn a_server_with_one_line_decides_alone_and_has_a_port_for_others_if_it_may_grow() {
-        for (may_grow, was_unborn) in [(false, false), (false, true), (true, false), (true, true)] {
+        for (may_grow, was_uninitialized) in [(false, false), (false, true), (true, false), (true, true)] {
             let two = Two::new();
             let config = two.config(1, 1, &format!("reconfigEnabled={may_grow}"));
             let (home, word) =
                 (recovery::data_paths(&config.data), config.data.data_dir.join(NEW_ENSEMBLE_FILE));
             std::fs::write(&word, "").unwrap();
-            if was_unborn {
+            if was_uninitialized {
                 home.mark_uninitialized(&home.open().unwrap(), NodeId(7)).unwrap();
             }
             let opened = opened(&config).unwrap();
             assert_eq!(opened.membership.voters, [own_node(&opened)]);
             assert_eq!([opened.peers.is_some(), !word.exists()], [may_grow; 2]);
-            assert_eq!(own_node(&opened) == NodeId(7), may_grow && was_unborn);
+            assert_eq!(own_node(&opened) == NodeId(7), may_grow && was_uninitialized);
             assert!(!opened.recovered.data.data_dir.snapshot_dir().join("unborn").exists());
         }
     }
@@ -538,7 +539,7 @@ mod tests {
         home.mark_uninitialized(&data_dir, NodeId(7)).unwrap();
         std::fs::create_dir(&old).unwrap();
         std::fs::write(old.join("log.1"), "").unwrap();
-        let unborn = Uninitialized {
+        let uninitialized = Uninitialized {
             node: NodeId(7),
             prior_data: PriorData::New,
             dir_state: DataDirState::Empty(data_dir),
@@ -548,7 +549,7 @@ mod tests {
         initialize(
             &config,
             ensemble,
-            (member, Candidate::Empty(unborn)),
+            (member, Candidate::Empty(uninitialized)),
             (&sender, &events),
             &waits_for,
             &Arc::default(),

@@ -47,7 +47,7 @@ impl Load {
         self.read_cost + self.write_cost
     }
 
-    /// Decides who keeps a place in a full table. A client at a low limit costs little, but must be seen, so a refusal or a
+    /// Decides who keeps a row in a full table. A client at a low limit costs little, but must be seen, so a refusal or a
     /// millisecond of waiting counts like a request of 10 microseconds.
     fn rank(&self) -> u64 {
         self.cost() + 10 * (self.share_wait_ms + self.limit_wait_ms + self.refused)

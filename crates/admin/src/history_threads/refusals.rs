@@ -23,7 +23,7 @@ impl RefusalWatch {
         );
         let reader = server.state.within(STATE_TIMEOUT);
         for (name, &total) in &self.0 {
-            // A counter starts again when its tenant regains a place among the totals.
+            // A counter starts again when its tenant regains a row among the totals.
             let count = total.checked_sub(before.get(name).copied().unwrap_or(0)).unwrap_or(total);
             if count == 0 {
                 continue;

@@ -74,7 +74,7 @@ fn is_rate_free(world: &mut World) -> bool {
 }
 
 #[test]
-fn denied_requests_take_no_place_and_need_none() {
+fn denied_requests_take_no_session_slot_and_need_none() {
     for sends_exact_errors in [true, false] {
         let mut world = world(Tenant { max_sessions: Some(1), ..tenant() });
         world.room.sends_exact_errors.store(sends_exact_errors, Relaxed);
@@ -91,7 +91,7 @@ fn denied_requests_take_no_place_and_need_none() {
 }
 
 #[test]
-fn an_oversized_request_takes_no_place_and_needs_none() {
+fn an_oversized_request_takes_no_session_slot_and_needs_none() {
     let mut world = world(Tenant { max_sessions: Some(1), ..tenant() });
     let (peer, owner) = (stranger(&mut world), owner(&mut world));
     let oversized = crate::keeper::body("/a/2", &vec![0; 2 << 20]);

@@ -50,7 +50,7 @@ fn is_refused(world: &mut World, peer: Peer, request: &Request<'_>) -> bool {
 }
 
 #[test]
-fn a_session_beyond_the_limit_is_refused_in_the_subtree_until_a_place_is_free() {
+fn a_session_beyond_the_limit_is_refused_in_the_subtree_until_a_session_slot_is_free() {
     let mut world = world();
     let older = world.connect(0, 40_000);
     add(&mut world, Tenant { max_sessions: Some(1), ..tenant() });

@@ -8,12 +8,12 @@ use ostler_types::time::{Millis, MonoTime};
 
 use super::Load;
 
-/// Half-life of a name's claim to its place.
+/// Half-life of a name's claim to its row.
 const HALF_LIFE_MS: Millis = Millis(10_000);
 /// Minimum interval between replacements. Each one adds series to the monitoring system.
 const REPLACE_INTERVAL_MS: Millis = Millis(5_000);
 
-/// Counters of the load by name. No counter decreases, but a light name can lose its place to a heavy one.
+/// Counters of the load by name. No counter decreases, but a light name can lose its row to a heavy one.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     /// The total of each name, and its decaying [`Load::rank`].
@@ -27,7 +27,7 @@ impl Totals {
     /// Maximum number of names.
     pub const MAX_NAMES: usize = 100;
 
-    /// Returns the load of each name since it got its place.
+    /// Returns the load of each name since it got its row.
     pub fn named(&self) -> impl Iterator<Item = (&str, Load)> {
         self.named.iter().map(|(name, (load, _))| (&**name, *load))
     }

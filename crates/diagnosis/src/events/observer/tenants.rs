@@ -4,8 +4,8 @@ use super::super::refused::Refusals;
 use super::{COALESCE_MS, Fact, Journal, Observer, Topic};
 use crate::load::Limits;
 
-/// Number of tenants that are followed at a time. A place is reused only after [`COALESCE_MS`].
-const PLACES: u8 = 16;
+/// Number of tenants that are followed at a time. A slot is reused only after [`COALESCE_MS`].
+const SLOTS: u8 = 16;
 
 impl Observer {
     /// Records that `count` requests of a tenant were refused at a limit between the last two readings.
@@ -22,14 +22,14 @@ impl Observer {
             Fact::Refused(known) => Some(&*known.tenant),
             _ => None,
         };
-        let places = || (0..PLACES).map(Topic::Refused);
-        if let Some(topic) = places().find(|topic| holder(topic) == Some(tenant)) {
+        let slots = || (0..SLOTS).map(Topic::Refused);
+        if let Some(topic) = slots().find(|topic| holder(topic) == Some(tenant)) {
             self.extend(topic, self.now_ms, |seen| {
                 if let Fact::Refused(known) = &mut seen.fact {
                     known.add(count, limits);
                 }
             });
-        } else if let Some(topic) = places().find(|topic| holder(topic).is_none()) {
+        } else if let Some(topic) = slots().find(|topic| holder(topic).is_none()) {
             let refusals = Refusals { tenant: tenant.to_owned(), count, limits };
             self.begin(topic, self.now_ms, false, Fact::Refused(refusals));
         }

@@ -36,11 +36,6 @@ impl Contents {
         self.log.iter().fold(index, follows)
     }
 
-    /// Returns the newest verified snapshot.
-    pub fn newest_checked(&self) -> Option<&SavedSnapshot> {
-        self.snapshots.iter().rev().find(|snapshot| snapshot.is_checked)
-    }
-
     /// Returns the highest index in any file.
     pub fn end(&self) -> u64 {
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.index);

@@ -77,7 +77,7 @@ fn server_lines_and_myid_make_an_ensemble() {
     let ensemble = loaded.config.ensemble.as_ref().unwrap();
     assert_eq!((ensemble.server_id, ensemble.servers.len(), ensemble.version.0), (2.into(), 3, 0));
     assert_eq!(ensemble.this().to_string(), "b:2888:3888:participant");
-    assert!(ensemble.client_is_static());
+    assert!(ensemble.this().client.is_none());
     assert_eq!(listening(ensemble), ["b:2888"]);
     assert_eq!(ensemble.config_file.as_deref(), Some(Path::new("zoo.cfg")));
     let shown = loaded.to_json();
@@ -111,7 +111,7 @@ fn a_line_may_say_where_clients_connect() {
         "dataDir=/d\nserver.1=a:1:2;h:3\nserver.2=b:1:2:observer;4\nserver.4=d:1:2\nserver.3=c:1:2;4\n";
     let loaded = case(text).myid("1").loaded();
     assert_eq!(loaded.config.listen.client.as_ref().unwrap().to_string(), "h:3");
-    assert!(!loaded.config.ensemble.unwrap().client_is_static());
+    assert!(loaded.config.ensemble.unwrap().this().client.is_some());
     let observer = case(text).myid("2").loaded();
     assert_eq!(observer.config.listen.client.as_ref().unwrap().to_string(), "*:4");
     assert_eq!(observer.notes, []);

@@ -53,7 +53,7 @@ pub use problem::{ConfigError, Note, Problem};
 pub use reader::ReadFile;
 pub use summary::settings as shown;
 pub use table::{Class, Setting, find, sections};
-pub use word::{Effect, LeaderWord, TELNET_CLOSE, Whitelist, Word};
+pub use word::{Effect, LeaderWord, Whitelist, Word};
 pub use zookeeper_settings::{Difference, Release, ZooKeeperSettings};
 
 use std::path::{Path, PathBuf};

@@ -425,11 +425,6 @@ impl SessionTimeouts {
     pub fn sync_limit(self) -> Option<Duration> {
         self.sync_limit
     }
-
-    /// Returns the timeout granted to a client that requests `requested_ms`.
-    pub fn negotiate(self, requested_ms: i32) -> u32 {
-        u32::try_from(requested_ms).unwrap_or(0).clamp(self.min_ms, self.max_ms)
-    }
 }
 
 impl SuperDigest {
@@ -485,9 +480,7 @@ mod tests {
         assert!(SessionTimeouts::new(2, 1).is_none());
         assert!(SessionTimeouts::new(0, 1).is_none());
         assert!(SessionTimeouts::new(1, 1 << 31).is_none());
-        let range = SessionTimeouts::new(4000, 40_000).unwrap();
-        let granted = [i32::MIN, 0, 3999, 4001, i32::MAX].map(|asked| range.negotiate(asked));
-        assert_eq!(granted, [4000, 4000, 4000, 4001, 40_000]);
+        assert!(SessionTimeouts::new(4000, 40_000).is_some());
     }
 
     #[test]

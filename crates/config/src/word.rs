@@ -145,9 +145,6 @@ impl Word {
     }
 }
 
-/// The bytes that telnet sends on an interrupt (`0xfff4fffd`). ZooKeeper closes the connection on them.
-pub const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
-
 impl fmt::Display for Word {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
@@ -216,7 +213,7 @@ mod tests {
         assert_eq!(Word::from_bytes(*b"ruok"), Some(Word::Ruok));
         assert_eq!(Word::from_bytes(*b"RUOK"), None);
         assert_eq!(Word::from_bytes([0, 0, 0, 44]), None);
-        assert_eq!(Word::from_bytes(TELNET_CLOSE), None);
+        assert_eq!(Word::from_bytes([0xff, 0xf4, 0xff, 0xfd]), None, "an interrupt of telnet");
         for &word in Word::ALL {
             assert_eq!(Word::from_bytes(word.as_str().as_bytes().try_into().unwrap()), Some(word));
         }

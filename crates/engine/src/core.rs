@@ -258,14 +258,9 @@ impl Core {
         self.advance_with(now, wall_ms, None, None)
     }
 
-    /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond,
-    /// and no slow command. [`has_backlog`](Self::has_backlog) returns whether more work is left.
-    pub fn advance_bounded(&mut self, now: MonoTime, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
-        self.advance_with(now, wall_ms, Some(slices), None)
-    }
-
-    /// Like [`advance`](Self::advance), or [`advance_bounded`](Self::advance_bounded) if `slices` is set, for a caller
-    /// that runs the frontends on the same thread.
+    /// Like [`advance`](Self::advance), for a caller that runs the frontends on the same thread. If `slices` is set, it applies at
+    /// most that many slices of work, each a fraction of a millisecond, and no slow command.
+    /// [`has_backlog`](Self::has_backlog) returns whether more work is left.
     pub fn advance_with(
         &mut self,
         now: MonoTime,

@@ -243,7 +243,7 @@ mod tests {
                 core.persisted(round.number);
             }
         }
-        core.advance_bounded(START_MS, 1, 0).unwrap();
+        core.advance_with(START_MS, 1, Some(0), None).unwrap();
         assert_eq!(turns.next(&core, START_MS), MonoTime::ZERO);
     }
 }

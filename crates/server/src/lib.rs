@@ -10,7 +10,6 @@ mod run;
 mod server;
 mod super_user;
 
-pub use ostler_admin::four_letter as words;
 pub use ostler_backup as backup;
 pub use ostler_config as config;
 pub use ostler_datadir::offline::{

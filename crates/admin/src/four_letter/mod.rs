@@ -26,7 +26,7 @@ pub use environment::{Environment, Memory, envi};
 pub use monitor::mntr;
 pub(crate) use monitor::mntr_verbatim;
 pub use number::Summary;
-pub use ostler_config::{Effect, TELNET_CLOSE, Whitelist, Word};
+pub use ostler_config::{Effect, Whitelist, Word};
 pub use ostler_runtime::stats::Mode;
 pub use paths::path;
 pub use server::{DigestReport, ServerReport, Trouble, VERSION, hash, isro, srvr, stat};

@@ -57,10 +57,4 @@ impl EnsembleConfig {
         }
         listen
     }
-
-    /// Whether this server's client address comes from `clientPort` instead of its server line. If so,
-    /// `/zookeeper/config` and the files that `reconfig` writes omit it.
-    pub fn client_is_static(&self) -> bool {
-        self.this().client.is_none()
-    }
 }

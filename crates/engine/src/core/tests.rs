@@ -199,7 +199,7 @@ impl World {
                 let now = self.now;
                 let ahead = self.ahead.get(&node).copied().unwrap_or(0);
                 let slices = if self.behind.contains(&node) { 0 } else { APPLY_BUDGET_SLICES };
-                self.core(node).advance_bounded(now, now.get() as i64 + ahead, slices).unwrap();
+                self.core(node).advance_with(now, now.get() as i64 + ahead, Some(slices), None).unwrap();
                 for effect in self.core(node).take_effects() {
                     is_busy = true;
                     match effect {
@@ -804,7 +804,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     world.behind.insert(2);
     (0..2_000).for_each(|_| world.ask_session(1));
     world.settle();
-    world.core(2).advance_bounded(now, now.get() as i64, 1).unwrap();
+    world.core(2).advance_with(now, now.get() as i64, Some(1), None).unwrap();
     assert!(world.core(2).replica.cursor().commands_applied() > 0, "a part of the entry is applied");
     // It misses an entry, and gets a snapshot instead.
     world.dead.insert(2);

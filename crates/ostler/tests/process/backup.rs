@@ -38,7 +38,7 @@ fn archived(store: &Store, contents: &Contents, after: u64) -> BTreeSet<u32> {
 fn contents(store: &Store) -> Option<Contents> {
     let cluster = store.clusters().unwrap().into_iter().next()?;
     let contents = store.contents(cluster).unwrap();
-    contents.newest_checked().is_some().then_some(contents)
+    contents.snapshots.iter().any(|snapshot| snapshot.is_checked).then_some(contents)
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn back_up_in_parts(behaviour: Behaviour) {
     wait_for("a snapshot in parts", || s3.in_parts() > 4);
     let variables = s3.environment().map(|(name, value)| (name.to_owned(), value));
     let store = Store::open("s3://bucket/some/prefix", &StoreSettings::new(variables)).unwrap();
-    let newest = *contents(&store).unwrap().newest_checked().unwrap();
+    let newest = *contents(&store).unwrap().snapshots.iter().rfind(|snapshot| snapshot.is_checked).unwrap();
     let copy = dir.path().join("copy.snap");
     store.fetch_snapshot(&newest, &copy).unwrap();
     let restored = run(&[

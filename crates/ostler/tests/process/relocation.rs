@@ -222,7 +222,8 @@ fn a_copy_has_its_own_folder_in_the_store_of_backups() {
     let settings = format!("ostler.backup.to={path}\nostler.backup.logSeconds=1");
     let mut ensemble = production(&settings);
     let store = Store::open(&path, &StoreSettings::default()).unwrap();
-    let has_backup = |&folder: &u64| store.contents(folder).unwrap().newest_checked().is_some();
+    let has_backup =
+        |&folder: &u64| store.contents(folder).unwrap().snapshots.iter().any(|snapshot| snapshot.is_checked);
     let original = wait_for("the first backup", || store.clusters().unwrap().into_iter().find(has_backup));
     THREE.into_iter().for_each(|id| copy(&mut ensemble, id, id + 3));
     let before = store.contents(original).unwrap();

@@ -216,18 +216,6 @@ impl SnapshotStore {
         SnapshotReader::open(&*self.disk, &info.path)
     }
 
-    /// Opens the newest valid snapshot, if any, skipping corrupt newer files. Skipping is safe only if the log reaches
-    /// back to the returned snapshot, so a server uses [`crate::DataDir::recover`], which checks this.
-    ///
-    /// # Errors
-    /// Fails if the directory or the file cannot be read.
-    pub fn open_newest_valid(&self) -> Result<Option<SnapshotReader>, SnapshotError> {
-        match self.newest()?.usable {
-            Some(info) => self.read(&info).map(Some),
-            None => Ok(None),
-        }
-    }
-
     /// Returns the index up to which the log may be purged, such that each of the newest `keep` (at least two)
     /// snapshots remains usable for recovery if the newer ones are corrupt. Returns `None` if there are fewer than two
     /// snapshots, in which case the whole log must be kept.

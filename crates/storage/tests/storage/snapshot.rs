@@ -240,7 +240,6 @@ fn a_writer_that_is_dropped_leaves_nothing() {
     drop(writer);
     assert!(disk.list(Path::new(DIR)).unwrap().is_empty());
     assert!(store.newest().unwrap().usable.is_none());
-    assert!(store.open_newest_valid().unwrap().is_none());
 }
 
 #[test]
@@ -330,7 +329,7 @@ fn oldest_snapshots_are_purged_until_enough_space_is_free() {
     disk.fail_at(0, Fault::Eio);
     assert_eq!(store.purge_until_free(u64::MAX, 2).unwrap_err().op, "remove");
     assert_eq!(store.purge_until_free(u64::MAX, 2).unwrap(), paths[2..4], "the newest two stay");
-    assert_eq!(store.open_newest_valid().unwrap().unwrap().meta().index, 60);
+    assert_eq!(store.read(&store.newest().unwrap().usable.unwrap()).unwrap().meta().index, 60);
 }
 
 #[test]

@@ -208,7 +208,7 @@ fn a_slow_command_is_left_to_the_cores_own_thread() {
     write(&mut world, 1, 1, &Request::Multi(vec![check; 1_000]));
     world.settle();
     let (now, core) = (world.now, world.core(2));
-    core.advance_bounded(now, now.get() as i64, 1_000).unwrap();
+    core.advance_with(now, now.get() as i64, Some(1_000), None).unwrap();
     assert!(core.has_backlog() && core.replica.state().read().applied_index() == core.applied());
     core.advance(now, now.get() as i64).unwrap();
     assert!(!core.has_backlog());

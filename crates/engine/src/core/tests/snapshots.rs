@@ -120,7 +120,7 @@ fn no_snapshot_begins_in_the_middle_of_an_entry() {
     world.core(1).request_snapshot();
     let now = world.now;
     for (sessions, snapshots) in [(64, 0), (100, 1)] {
-        world.core(1).advance_bounded(now, now.get() as i64, 1).unwrap();
+        world.core(1).advance_with(now, now.get() as i64, Some(1), None).unwrap();
         world.settle();
         assert_eq!((world.sessions(1), world.snapshots), (sessions, snapshots));
     }

@@ -69,7 +69,7 @@ fn a_long_entry_spans_several_iterations_and_its_commands_count_once() {
     let now = world.now;
     assert_eq!(world.sessions(1), 0);
     let before = world.core(1).applied();
-    world.core(1).advance_bounded(now, now.get() as i64, 1).unwrap();
+    world.core(1).advance_with(now, now.get() as i64, Some(1), None).unwrap();
     assert_eq!((world.sessions(1), world.core(1).applied()), (64, before));
     assert!(world.core(1).leak_check().contains(&("entries to be applied", 1 + 64)));
     assert_eq!((world.core(1).has_backlog(), world.core(1).next_deadline()), (true, Some(MonoTime::ZERO)));

@@ -104,7 +104,10 @@ impl Authority {
     }
 
     fn others_in(&self, stores: &[StoreFile]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let all = stores.iter().map(|store| store.trusted(&mut Vec::new())).collect::<Result<Vec<_>, _>>()?;
+        let all = stores
+            .iter()
+            .map(|store| store.trusted().map(|(trusted, _)| trusted))
+            .collect::<Result<Vec<_>, _>>()?;
         Ok(all.into_iter().flatten().filter(|der| *der != self.certificate).collect())
     }
 

@@ -65,15 +65,11 @@ impl StoreFile {
         (self.path.extension()? == "crt" && beside.exists()).then_some(beside)
     }
 
-    /// The certificates to trust, at least one.
-    pub(crate) fn trusted(
-        &self,
-        warnings: &mut Vec<String>,
-    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    /// Returns the certificates to trust, at least one, and the parts that are not used.
+    pub(crate) fn trusted(&self) -> Result<(Vec<CertificateDer<'static>>, Vec<pem::Ignored>), TlsError> {
         let mut contents = self.contents()?;
         contents.ignored.dedup();
-        warnings.extend(contents.ignored.iter().map(|part| format!("{}: {part}", self.path.display())));
-        contents.trusted().map_err(|problem| problem.at(&self.path))
+        Ok((contents.trusted().map_err(|problem| problem.at(&self.path))?, contents.ignored))
     }
 
     fn contents(&self) -> Result<Contents, TlsError> {
@@ -105,8 +101,7 @@ pub(crate) struct Contents {
     /// All certificates, including the trusted ones.
     certificates: Vec<CertificateDer<'static>>,
     trusted: Vec<CertificateDer<'static>>,
-    /// Describes the parts that ZooKeeper ignores too, although they were meant to count.
-    ignored: Vec<String>,
+    ignored: Vec<pem::Ignored>,
 }
 
 impl Contents {

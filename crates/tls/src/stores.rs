@@ -73,10 +73,11 @@ impl TlsSettings {
         if let Password::File(path) = &store.password {
             warn_if_exposed(path, "the password of the trust store", warnings);
         }
-        let trusted = store.trusted(warnings)?;
-        warnings.retain(|warning| {
-            !warning.ends_with(pem::HAS_LIST) || self.revoked.as_ref() != Some(&store.path)
+        let (trusted, mut ignored) = store.trusted()?;
+        ignored.retain(|part| {
+            *part != pem::Ignored::RevocationList || self.revoked.as_ref() != Some(&store.path)
         });
+        warnings.extend(ignored.iter().map(|part| format!("{}: {part}", store.path.display())));
         load_trust(trusted, self.revoked.as_deref(), provider)
     }
 }

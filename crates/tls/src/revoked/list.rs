@@ -53,9 +53,11 @@ impl Lists {
         }
         for (number, section) in (1..).zip(pem::sections(bytes)?) {
             match section.tag() {
-                "X509 CRL" => file.lists.push(List::parse(section.contents(), file.lists.len() + 1)?),
-                "CERTIFICATE" | "X509 CERTIFICATE"
-                    if certificate::parse(&section.contents().into()).is_ok() =>
+                pem::REVOCATION_LIST => {
+                    file.lists.push(List::parse(section.contents(), file.lists.len() + 1)?)
+                }
+                tag if pem::CERTIFICATE.contains(&tag)
+                    && certificate::parse(&section.contents().into()).is_ok() =>
                 {
                     file.certificates.push(section.into_contents().into());
                 }

@@ -9,7 +9,9 @@ use crate::error::Problem;
 
 const BEGIN: &str = "-----BEGIN ";
 
-pub(crate) const HAS_LIST: &str = "its revocation list is not used; name the file in the setting crlFile too";
+/// The labels of a certificate. The second is a legacy of OpenSSL.
+pub(crate) const CERTIFICATE: [&str; 2] = ["CERTIFICATE", "X509 CERTIFICATE"];
+pub(crate) const REVOCATION_LIST: &str = "X509 CRL";
 
 /// Returns the sections of a file. Like Java, ignores empty lines. The library's errors are not passed on, because they quote the file.
 pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
@@ -49,6 +51,17 @@ pub(crate) enum Skipped {
     Binary(usize),
     #[error("line {0} has Base64 outside of a section; copy the file again")]
     Base64(usize),
+}
+
+/// A part of a trust store that ZooKeeper ignores too, although it was meant to count.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Ignored {
+    #[error("its revocation list is not used; name the file in the setting crlFile too")]
+    RevocationList,
+    #[error("its section {0} is not used; convert it to plain certificates")]
+    Section(String),
+    #[error("a part is not used: {0}")]
+    Damage(Skipped),
 }
 
 /// Returns the damage between and after the sections. Text there is a comment.
@@ -95,16 +108,15 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     for section in sections {
         let der = section.contents().to_vec();
         match section.tag() {
-            // The second is a legacy OpenSSL label.
-            "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(CertificateDer::from(der)),
-            "X509 CRL" => contents.ignored.push(HAS_LIST.to_owned()),
-            "TRUSTED CERTIFICATE" | "PKCS7" => contents
-                .ignored
-                .push(format!("its section {} is not used; convert it to plain certificates", section.tag())),
+            tag if CERTIFICATE.contains(&tag) => contents.certificates.push(CertificateDer::from(der)),
+            REVOCATION_LIST => contents.ignored.push(Ignored::RevocationList),
+            tag @ ("TRUSTED CERTIFICATE" | "PKCS7") => {
+                contents.ignored.push(Ignored::Section(tag.to_owned()))
+            }
             tag => contents.keys.extend(key(tag, der, password).transpose()?),
         }
     }
-    contents.ignored.extend(skipped(bytes).first().map(|skipped| format!("a part is not used: {skipped}")));
+    contents.ignored.extend(skipped(bytes).first().copied().map(Ignored::Damage));
     contents.trusted = contents.certificates.clone();
     Ok(contents)
 }

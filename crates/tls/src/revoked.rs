@@ -40,7 +40,10 @@ impl Revoked {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<Self, TlsError> {
         let Some(path) = path else {
-            return Ok(Self::new(Lists::default(), trusted, algorithms).expect("only a list is refused"));
+            let known = Vec::from_iter(
+                trusted.iter().filter_map(|der| Some(Signer::of(&certificate::parse(der).ok()?))),
+            );
+            return Ok(Revoked { lists: Vec::new(), trusted: known.len(), known, withdrawn: Vec::new() });
         };
         let lists = Lists::parse(&read_file(path)?);
         lists.and_then(|lists| Self::new(lists, trusted, algorithms)).map_err(|problem| problem.at(path))
@@ -68,8 +71,8 @@ impl Revoked {
         };
         let (delegates, principals): (Vec<_>, Vec<_>) = others.iter().filter_map(principal).unzip();
         let (keys, owners) = ([&known[..], &delegates].concat(), [&known[..], &principals].concat());
-        let attribute = |mut list: List| {
-            list.find_signer(&keys, algorithms).map(|at| (list, at.map(|at| owners[at].clone())))
+        let attribute = |(mut list, signed): (List, _)| {
+            list.find_signer(&signed, &keys, algorithms).map(|at| (list, at.map(|at| owners[at].clone())))
         };
         let lists = lists.into_iter().map(attribute).collect::<Result<_, _>>()?;
         let mut revoked = Revoked { lists, known, trusted: trusted.len(), withdrawn: Vec::new() };

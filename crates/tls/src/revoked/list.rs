@@ -18,7 +18,8 @@ use crate::{der, identity};
 /// The contents of a file.
 #[derive(Debug, Default)]
 pub(crate) struct Lists {
-    pub(super) lists: Vec<List>,
+    /// Each with its signature, which is dropped once it is checked.
+    pub(super) lists: Vec<(List, Signed<'static>)>,
     /// Those of the lists' issuers, for authorities that are not in the trust store themselves.
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
@@ -34,8 +35,6 @@ pub(super) struct List {
     key_id: Option<Vec<u8>>,
     pub(super) serials: HashSet<Box<[u8]>>,
     due: Option<SystemTime>,
-    /// Dropped once it is checked.
-    signed: Option<Signed<'static>>,
     /// Whether its signature could be checked with the keys of the known authorities that have its issuer's name.
     pub(super) is_checked: bool,
 }
@@ -77,12 +76,12 @@ impl Lists {
     }
 
     pub(crate) fn serial_numbers(self) -> impl Iterator<Item = Vec<u8>> {
-        self.lists.into_iter().flat_map(|list| list.serials).map(Vec::from)
+        self.lists.into_iter().flat_map(|(list, _)| list.serials).map(Vec::from)
     }
 }
 
 impl List {
-    fn parse(der: &[u8], number: usize) -> Result<List, Problem> {
+    fn parse(der: &[u8], number: usize) -> Result<(List, Signed<'static>), Problem> {
         let damaged = |cause: &str| Problem::Damaged(format!("list {number} {cause}"));
         let list = match CertificateRevocationList::from_der(der) {
             Ok(([], list)) => list,
@@ -109,16 +108,16 @@ impl List {
             ParsedExtension::AuthorityKeyIdentifier(it) => Some(it.key_identifier.as_ref()?.0.to_vec()),
             _ => None,
         });
-        Ok(List {
+        let parsed = List {
             number,
             subject: one_line(&identity::name(list.issuer())),
             issuer: certificate::comparable_name(list.issuer()),
             key_id,
             serials: list.iter_revoked_certificates().map(|it| serial(it.raw_serial()).into()).collect(),
             due: list.next_update().map(|time| SystemTime::from(time.to_datetime())),
-            signed: Some(Signed::list(&list)),
             is_checked: false,
-        })
+        };
+        Ok((parsed, Signed::list(&list)))
     }
 
     fn title(&self) -> String {
@@ -128,10 +127,10 @@ impl List {
     /// Returns the index of the key that has signed the list. Tools spell names in different ways, so all keys are tried.
     pub(super) fn find_signer(
         &mut self,
+        signed: &Signed<'_>,
         known: &[Signer],
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<Option<usize>, Problem> {
-        let signed = self.signed.take().expect("a list is checked once");
         let (named, others): (Vec<_>, Vec<_>) =
             known.iter().enumerate().partition(|(_, it)| it.name == self.issuer);
         self.is_checked = signed.is_supported(algorithms);

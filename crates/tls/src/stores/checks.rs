@@ -1,6 +1,6 @@
 //! Tries handshakes in memory. The peers' keys are not at hand, so their first message and their certificates are tried separately.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, LazyLock, PoisonError};
 use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -20,6 +20,10 @@ type Chain<'a> = &'a [CertificateDer<'a>];
 const UNKNOWN_ISSUER: &str = "check its issuer and its intermediate certificates. If the clients trust them, a restart puts it into use";
 
 const MAX_ANSWERS: usize = 1_000;
+
+/// The first message of a client that offers everything. Making it costs a key pair.
+static WIDEST_HELLO: LazyLock<Option<ClientHello>> =
+    LazyLock::new(|| ClientHello::of(Arc::new(cryptography()), rustls::ALL_VERSIONS).ok());
 
 impl Stores {
     /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
@@ -56,8 +60,8 @@ impl Stores {
 
     /// Returns the cause and the remedy if no client at all could complete a handshake.
     pub fn refusal_of_all(&self) -> Option<String> {
-        let any = ClientHello::of(Arc::new(cryptography()), rustls::ALL_VERSIONS).ok()?;
-        let store = self.settings.key_store.as_ref().filter(|_| !self.answers(&any))?;
+        let widest = WIDEST_HELLO.as_ref()?;
+        let store = self.settings.key_store.as_ref().filter(|_| !self.answers(widest))?;
         Some(format!(
             "{}: no TLS client can connect, because none of the enabled cipher suites fits this key; enable TLSv1.3, or a \
              suite with ECDSA for an EC key and with RSA for an RSA key",

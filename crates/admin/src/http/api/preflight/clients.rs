@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ostler_config::{ClientTls, ServerConfig};
 use ostler_engine::AuthSettings;
-use ostler_platform::tls::{Audience, KeySet, Keys};
+use ostler_platform::tls::{Audience, Keys};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_runtime::client_io::logins;
 use ostler_tls::{ClientAuth, Side, Stores, is_for_client};
@@ -28,9 +28,10 @@ pub(super) fn lockout(
 ) -> Option<String> {
     let limit = if tries_all { usize::MAX } else { MAX_TRIED };
     let keys = context.server.metrics.certificates().get(Audience::Clients);
-    let unusable = |set: &Arc<KeySet>| set.stores.refusal_of_all();
-    let is_unusable_now = || keys.as_ref().is_some_and(|keys| unusable(&keys.current()).is_some());
-    if let Some(cause) = files.clients.as_ref().and_then(unusable).filter(|_| !is_unusable_now()) {
+    // With keys in use, this is a regression, which the caller has ruled out.
+    if keys.is_none()
+        && let Some(cause) = files.clients.as_ref().and_then(|set| set.stores.refusal_of_all())
+    {
         return Some(cause);
     }
     let tls = [context.server.config.tls.as_ref(), next.tls.as_ref()];

@@ -157,8 +157,8 @@ impl Keys {
             *failure =
                 damaged_revocations(&new.stores, &old.stores).or_else(|| refusal(&new.stores, &old.stores));
             if failure.is_none() {
-                if let Some((missing, _)) = new.stores.missing_revocations(&old.stores) {
-                    tracing::warn!("{missing}");
+                if let Some(missing) = new.stores.missing_revocations(&old.stores) {
+                    tracing::warn!("{}", missing.message);
                 }
                 log_loaded(&new.accepting, self.reloaded());
                 *self.current.lock() = new;
@@ -195,5 +195,5 @@ impl Keys {
 
 /// Returns the cause if damage to a file seems to readmit revoked certificates.
 pub fn damaged_revocations(new: &Stores, old: &Stores) -> Option<String> {
-    new.missing_revocations(old).filter(|&(_, may_be_damaged)| may_be_damaged).map(|(cause, _)| cause)
+    new.missing_revocations(old).filter(|missing| missing.may_be_damage).map(|missing| missing.message)
 }

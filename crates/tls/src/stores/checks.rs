@@ -25,6 +25,14 @@ const MAX_ANSWERS: usize = 1_000;
 static WIDEST_HELLO: LazyLock<Option<ClientHello>> =
     LazyLock::new(|| ClientHello::of(Arc::new(cryptography()), rustls::ALL_VERSIONS).ok());
 
+/// A revocation list that earlier stores had.
+#[derive(Debug, PartialEq, Eq)]
+pub struct MissingList {
+    pub message: String,
+    /// Whether damage to a file, rather than an operator, may have removed it.
+    pub may_be_damage: bool,
+}
+
 impl Stores {
     /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
     /// remedy after a semicolon. Host names are not checked.
@@ -69,22 +77,21 @@ impl Stores {
         ))
     }
 
-    /// Describes a revocation list of the `old` stores that these lack, and says whether damage may be the cause.
-    pub fn missing_revocations(&self, old: &Stores) -> Option<(String, bool)> {
+    /// Describes a revocation list of the `old` stores that these lack.
+    pub fn missing_revocations(&self, old: &Stores) -> Option<MissingList> {
         let (authority, is_replaced) =
             self.trust.as_ref()?.revoked.lacks_list_of(&old.trust.as_ref()?.revoked)?;
         let Some(file) = &self.settings.revoked else {
             let file = old.settings.revoked.as_ref().filter(|file| file.exists())?.display();
-            return Some((
-                format!("no setting names {file} any more; restore the setting, or delete that file too"),
-                true,
-            ));
+            let message =
+                format!("no setting names {file} any more; restore the setting, or delete that file too");
+            return Some(MissingList { message, may_be_damage: true });
         };
-        let text = format!(
+        let message = format!(
             "{} no longer has a valid list of {authority}; unless that is intended, copy the file again",
             file.display()
         );
-        Some((text, is_replaced))
+        Some(MissingList { message, may_be_damage: is_replaced })
     }
 
     pub fn revokes(&self, chain: Chain<'_>) -> bool {

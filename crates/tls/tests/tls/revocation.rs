@@ -98,7 +98,11 @@ fn the_loss_of_a_list_is_noticed() {
     ] {
         let [old, new] = [before, after]
             .map(|[trust, lists]| load(&dir, text(trust).as_bytes(), text(lists).as_bytes()).unwrap());
-        assert_eq!(new.missing_revocations(&old).map(|it| it.1), may_be_damage, "{before:?} {after:?}");
+        assert_eq!(
+            new.missing_revocations(&old).map(|it| it.may_be_damage),
+            may_be_damage,
+            "{before:?} {after:?}"
+        );
     }
 }
 
@@ -108,7 +112,7 @@ fn the_loss_of_the_setting_is_noticed_while_the_file_exists() {
     let old = load(&dir, text("root").as_bytes(), text("v2").as_bytes()).unwrap();
     let settings = TlsSettings { trust_store: Some(store("lists/root.pem")), ..TlsSettings::default() };
     let new = Stores::read(&settings, true).unwrap();
-    assert_eq!(new.missing_revocations(&old).map(|it| it.1), Some(true));
+    assert_eq!(new.missing_revocations(&old).map(|it| it.may_be_damage), Some(true));
     std::fs::remove_file(dir.write("lists", "").path).unwrap();
     assert_eq!(new.missing_revocations(&old), None);
 }

@@ -17,7 +17,6 @@ use crate::client_io::logins;
 pub struct StartFiles {
     pub clients: Option<Arc<KeySet>>,
     pub servers: Option<Arc<KeySet>>,
-    /// [`load`](Self::load) leaves it empty, because a start goes on without it.
     pub https: Option<Arc<KeySet>>,
     pub secrets: Vec<Secret>,
     pub optional_secrets: Vec<Secret>,
@@ -43,10 +42,12 @@ impl StartFiles {
             .collect()
     }
 
-    /// Returns `None` if one of the files is a pipe, and otherwise the error of a start.
-    pub fn load(config: &ServerConfig) -> Result<Option<StartFiles>, String> {
+    /// Returns `None` if one of the files is a pipe, and otherwise the error of a start. A start goes on without HTTPS, so its
+    /// stores count only if it `needs_https`.
+    pub fn load(config: &ServerConfig, needs_https: bool) -> Result<Option<StartFiles>, String> {
+        let https = needs_https.then(|| StartFiles::https(config)).flatten().transpose();
         if StartFiles::paths(config).iter().any(|path| is_pipe(path)) {
-            return Ok(None);
+            return https.map(|_| None);
         }
         let logins = match config.auth.sasl.as_ref().map(logins::open).transpose() {
             Err(error) if !error.is_of_environment() => return Err(error.to_string()),
@@ -68,11 +69,11 @@ impl StartFiles {
             files.secrets = configured_secrets(config).map_err(|error| error.to_string())?;
             files.optional_secrets = optional_secrets(&config.quorum);
         }
-        Ok(Some(files))
+        Ok(Some(StartFiles { https: https?, ..files }))
     }
 
     /// Returns the stores for HTTPS, or the reason why the server would start without it.
-    pub fn https(config: &ServerConfig) -> Option<Result<Arc<KeySet>, String>> {
+    fn https(config: &ServerConfig) -> Option<Result<Arc<KeySet>, String>> {
         let settings = &config.admin.as_ref()?.tls.as_ref()?.settings;
         if settings.files().iter().any(|path| is_pipe(path)) {
             return None;
@@ -98,7 +99,7 @@ impl StartFiles {
         // Every release has accepted `ostler.jaasFile` here without its file.
         let mut config = config.clone();
         let missing = config.auth.sasl.take_if(|sasl| failure(&sasl.jaas_file) == Some(ErrorKind::NotFound));
-        let loaded = StartFiles::load(&config)?;
+        let loaded = StartFiles::load(&config, false)?;
         let sets = || loaded.iter().flat_map(|files| files.clients.iter().chain(&files.servers));
         let doubt = || {
             sets()

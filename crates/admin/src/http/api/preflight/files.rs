@@ -51,9 +51,7 @@ impl Files {
         paths.extend(https.iter().flat_map(|tls| tls.settings.files()));
         if self.credentials_watch.has_changed(&paths) || has_new_config {
             self.kept_passwords = credentials::reload(context, &self.config);
-            let https = https.and_then(|_| StartFiles::https(&self.config)).transpose();
-            self.loaded = StartFiles::load(&self.config)
-                .and_then(|loaded| https.map(|https| loaded.map(|loaded| StartFiles { https, ..loaded })));
+            self.loaded = StartFiles::load(&self.config, https.is_some());
         }
     }
 

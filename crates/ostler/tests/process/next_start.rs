@@ -1,6 +1,7 @@
 //! Running servers whose files have changed.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use ostler_tls::Authority;
@@ -148,13 +149,18 @@ fn a_damaged_store_of_https_is_reported() {
     );
 }
 
+/// Creates certificates for the server `zk1` and the clients `ann` and `bob`, and returns their directory.
+fn certificates_with_bob_revoked(parent: &Path) -> String {
+    let at = parent.join("tls").display().to_string();
+    succeeded(run(&["tls", "create", "zk1", "--client", "ann", "--client", "bob", "--dir", &at]));
+    succeeded(run(&["tls", "revoke", "bob", "--dir", &at]));
+    at
+}
+
 #[test]
 fn a_restart_that_would_lock_clients_out_or_readmit_one_is_refused() {
     let (dir, mut ensemble) = (tempfile::tempdir().unwrap(), Ensemble::new(3));
-    let at = dir.path().join("tls").display().to_string();
-    let tls = |words: &[&str]| succeeded(run(&[&["tls"], words, &["--dir", &at]].concat()));
-    tls(&["create", "zk1", "--client", "ann", "--client", "bob"]);
-    tls(&["revoke", "bob"]);
+    let at = certificates_with_bob_revoked(dir.path());
     let (list, ports) = (
         fs::read_to_string(format!("{at}/revoked.pem")).unwrap(),
         [1, 2, 3].map(|id| ensemble.spare_address(id)),
@@ -204,9 +210,7 @@ fn a_restart_that_would_lock_clients_out_or_readmit_one_is_refused() {
 #[test]
 fn a_restart_that_would_open_https_or_a_first_login_too_widely_is_refused() {
     let (dir, mut ensemble) = (tempfile::tempdir().unwrap(), Ensemble::new(3));
-    let at = dir.path().join("tls").display().to_string();
-    succeeded(run(&["tls", "create", "zk1", "--client", "bob", "--dir", &at]));
-    succeeded(run(&["tls", "revoke", "bob", "--dir", &at]));
+    let at = certificates_with_bob_revoked(dir.path());
     let https = format!(
         "{HTTP}\nadmin.forceHttps=true\nadmin.needClientAuth=true\n\
          ssl.quorum.keyStore.location={at}/servers/zk1/keys.pem\n\

@@ -17,6 +17,8 @@ mod timeline;
 mod trees;
 mod workload;
 
+use std::fmt::Display;
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -52,4 +54,9 @@ fn main() -> ExitCode {
             NOT_RUN.into()
         }
     }
+}
+
+/// Prints the plans for `--list`, until the reader closes the pipe.
+fn list(plans: &[(String, impl Display)]) {
+    let _ = plans.iter().try_for_each(|(name, plan)| writeln!(std::io::stdout(), "{name:24} {plan}"));
 }

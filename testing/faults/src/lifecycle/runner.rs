@@ -18,7 +18,7 @@ use crate::{Failure, Result};
 pub fn run(arguments: &Arguments) -> Result<bool> {
     let plans = plans(arguments)?;
     if arguments.list {
-        plans.iter().for_each(|(name, plan)| println!("{name:24} {plan}"));
+        crate::list(&plans);
         return Ok(true);
     }
     let options = Options {

@@ -1,13 +1,10 @@
 //! Explains from its links to the other voters why a running server has no quorum.
 
-use ostler_diagnosis::health::no_quorum;
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::Presence;
 use ostler_types::quorum::Quorum;
 
 use crate::handle::ServerHandle;
-
-const ONE_WAY: &str = "it has no quorum because other servers cannot connect to it; check that it listens on the \
-                       address in its server.N line and that no firewall blocks it, and see its log";
 
 /// The voters to which this server has no link, or a silent one, if there is no quorum without them.
 pub(crate) struct MissingVoters {
@@ -46,15 +43,20 @@ impl MissingVoters {
         is_cut_off.then_some(MissingVoters { ids, voters: voters.len(), is_one_way: false })
     }
 
-    /// Returns the cause and the remedy.
-    pub(crate) fn reason(&self) -> String {
-        if self.is_one_way { ONE_WAY.to_owned() } else { no_quorum(&self.ids) }
+    pub(crate) fn reason(&self) -> Reason {
+        if !self.is_one_way {
+            return Reason::no_quorum(&self.ids);
+        }
+        Reason::new(
+            "it has no quorum because other servers cannot connect to it",
+            "check that it listens on the address in its server.N line and that no firewall blocks it, and see its log",
+        )
     }
 
     /// Like [`reason`](Self::reason), but names no servers.
     pub(crate) fn anonymous_reason(&self) -> String {
         if self.is_one_way {
-            return ONE_WAY.to_owned();
+            return self.reason().to_string();
         }
         format!(
             "it has no quorum and cannot reach {} of the {} voting servers; start those that are stopped, or check the network",

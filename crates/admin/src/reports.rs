@@ -157,12 +157,12 @@ impl Reporter {
     /// Returns the reason for not serving, and the notes that `srvr` would lose.
     fn reason(&self) -> String {
         let (metrics, reason) = (&self.server.metrics, Unavailability::of(&self.server).reason);
-        let trouble =
-            metrics.trouble().map(|trouble| trouble.to_string()).filter(|trouble| *trouble != reason);
+        let trouble = metrics.trouble().map(|trouble| trouble.note().reason());
         trouble
             .into_iter()
-            .chain(metrics.lines_notice().filter(|notice| *notice != reason))
-            .fold(reason, |all, note| format!("{all}. Also, {note}"))
+            .chain(metrics.lines_notice())
+            .filter(|other| *other != reason)
+            .fold(reason.to_string(), |all, note| format!("{all}. Also, {note}"))
     }
 
     /// Like [`answer`](Self::answer), without the whitelist and the word's effect.

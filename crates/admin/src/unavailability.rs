@@ -1,5 +1,6 @@
 //! Explains why a running server does not serve. `srvr`, the overview, the probes and the service manager all report this.
 
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::CoreStatus;
 use ostler_platform::tls::Audience;
 
@@ -10,8 +11,7 @@ use crate::quorum_contact::MissingVoters;
 pub(crate) const REMOVED: &str = "it has been removed from the ensemble";
 
 pub(crate) struct Unavailability {
-    /// The cause, and the remedy after a semicolon.
-    pub(crate) reason: String,
+    pub(crate) reason: Reason,
     /// A clause that names no servers, for the probes, which are open to any peer.
     pub(crate) summary: String,
 }
@@ -21,17 +21,17 @@ pub(crate) struct Unavailability {
 struct Faults {
     missing: Option<MissingVoters>,
     full_log: Option<Trouble>,
-    blocking_disks: Option<String>,
-    delay: Option<String>,
+    blocking_disks: Option<Reason>,
+    delay: Option<Reason>,
     /// The likely cause of `missing`.
-    isolation: Option<String>,
+    isolation: Option<Reason>,
 }
 
 /// Returns a cause of missing links that is not the network, with its remedy.
-pub(crate) fn isolation(server: &ServerHandle) -> Option<String> {
-    server.resources.faults().isolation().or_else(|| {
+pub(crate) fn isolation(server: &ServerHandle) -> Option<Reason> {
+    server.resources.faults().isolation().map(Reason::parse).or_else(|| {
         let failure = server.metrics.certificates().get(Audience::Servers)?.dial_failure()?;
-        Some(format!("it has no quorum, and a TLS handshake with another server fails: {failure}"))
+        Some(Reason::parse(failure).about("it has no quorum, and a TLS handshake with another server fails"))
     })
 }
 
@@ -52,22 +52,22 @@ impl Unavailability {
     fn explain(status: &CoreStatus, faults: Faults) -> Unavailability {
         let state = |state: &str, link: &str, remedy: &str| {
             let reason = match &faults.delay {
-                Some(delay) => format!("{state}{link} {delay}"),
-                None => format!("{state}; {remedy}"),
+                Some(delay) => Reason::new(format!("{state}{link} {}", delay.cause), &delay.remedy),
+                None => Reason::new(state, remedy),
             };
             (reason, state.to_owned())
         };
         let (reason, summary) = if status.removed {
-            (REMOVED.to_owned(), REMOVED.to_owned())
+            (Reason::new(REMOVED, ""), REMOVED.to_owned())
         } else if status.diverged {
             let summary = "its data differs from that of the other servers";
-            (format!("{summary}; see its log"), summary.to_owned())
+            (Reason::new(summary, "see its log"), summary.to_owned())
         } else if let Some(expansion) = &status.expansion {
-            (expansion.describe(true), expansion.describe(false))
+            (Reason::parse(expansion.describe(true)), expansion.describe(false))
         } else if let Some(missing) = &faults.missing {
             (faults.isolation.clone().unwrap_or_else(|| missing.reason()), missing.anonymous_reason())
         } else if let Some(trouble) = faults.full_log {
-            (trouble.to_string(), "its log cannot grow".to_owned())
+            (trouble.note().reason(), "its log cannot grow".to_owned())
         } else if let Some(disks) = &faults.blocking_disks {
             (disks.clone(), "disks are very slow or not responding".to_owned())
         } else if !status.serving && (status.leader.is_some() || status.applied < status.committed) {
@@ -103,12 +103,12 @@ mod tests {
         let cases: [(Change, &str); 11] = [
             (|_, _| {}, "it has fallen behind or lost contact with the quorum; check the network"),
             (
-                |_, faults| faults.delay = Some(DELAY.into()),
+                |_, faults| faults.delay = Some(Reason::parse(DELAY)),
                 "it has fallen behind or lost contact with the quorum: server 1 is not responding; check it",
             ),
             (|status, _| status.leader = None, "it has no leader; if this lasts"),
             (
-                |status, faults| (status.leader, faults.delay) = (None, Some(DELAY.into())),
+                |status, faults| (status.leader, faults.delay) = (None, Some(Reason::parse(DELAY))),
                 "it has no leader, and server 1 is not responding; check it",
             ),
             (|status, _| status.serving = false, "it has started, but has not caught up yet;"),
@@ -124,7 +124,10 @@ mod tests {
                 "it has data of its own, and voters in its server.N lines (server 1) have a copy",
             ),
             (|status, _| status.diverged = true, "its data differs"),
-            (|_, faults| faults.blocking_disks = Some("the disk of server 1 is slow".into()), "the disk of"),
+            (
+                |_, faults| faults.blocking_disks = Some(Reason::new("the disk of server 1 is slow", "")),
+                "the disk of",
+            ),
             (
                 |_, faults| faults.missing = MissingVoters::among(&[5, 6, 7], |id| id == 7),
                 "it has no quorum and cannot reach servers 5 and 6;",
@@ -141,7 +144,7 @@ mod tests {
             let mut faults = Faults::default();
             change(&mut status, &mut faults);
             let Unavailability { reason, summary } = Unavailability::explain(&status, faults);
-            assert!(reason.starts_with(start), "{reason}");
+            assert!(reason.to_string().starts_with(start), "{reason}");
             assert!(!summary.contains("server 1") && !summary.contains("5 and 6"), "{summary}");
         }
     }

@@ -21,6 +21,7 @@ use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::health::{Problem, Scope};
 use ostler_diagnosis::survival::{Fault, MemberReport, Survival};
 use serde::Serialize;
@@ -241,7 +242,7 @@ fn without_remedies(answers: &[ServerStatus]) -> Vec<ServerStatus> {
     let mut answers = answers.to_vec();
     for answer in &mut answers {
         if let State::NotServing { reason: Some(reason) } = &mut answer.state {
-            reason.truncate(reason.find("; ").unwrap_or(reason.len()));
+            *reason = Reason::parse(&reason).cause;
         }
     }
     answers

@@ -5,6 +5,8 @@ mod availability;
 pub mod line_text;
 #[doc(hidden)]
 pub mod note;
+#[doc(hidden)]
+pub mod reason;
 pub(crate) mod wording;
 
 use std::fmt;
@@ -12,6 +14,7 @@ use std::fmt;
 use serde::Serialize;
 
 use self::note::{Class, Kind, Note};
+use self::reason::Reason;
 
 /// Lag, in transactions, at which a server is reported as behind.
 const FAR_BEHIND: u64 = 10_000;
@@ -125,12 +128,7 @@ pub const MEMBERS_CHANGE: &str = "a change is in progress";
 
 /// Returns the reason of a server that has no quorum because it cannot reach these voters.
 pub fn no_quorum(unreachable: &[i64]) -> String {
-    let names = listed(unreachable.iter().map(i64::to_string).collect());
-    let (servers, them) = match unreachable.len() {
-        1 => ("server", "it if it is"),
-        _ => ("servers", "them if they are"),
-    };
-    format!("{NO_QUORUM} {servers} {names}; start {them} stopped, or check the network")
+    Reason::no_quorum(unreachable).to_string()
 }
 
 impl Service {
@@ -146,18 +144,12 @@ impl Service {
 
 /// Returns the leader's note for when many clients have stopped sending heartbeats.
 pub fn about_to_expire(sessions: usize) -> String {
-    format!(
-        "{sessions} sessions are {ABOUT_TO_EXPIRE} because their clients stopped sending heartbeats; \
-         check the client hosts and the network between clients and servers"
-    )
+    Reason::about_to_expire(sessions).to_string()
 }
 
 /// Returns the leader's note for when many sessions ended without being closed by their clients.
 pub fn lost(sessions: usize, minutes: i64) -> String {
-    format!(
-        "{sessions} {WERE_LOST} in the last {minutes} minutes; see Events in the console, or run `ostler events`, \
-         for the cause and whether the clients are back"
-    )
+    Reason::lost(sessions, minutes).to_string()
 }
 
 impl Notes {
@@ -241,8 +233,12 @@ impl Server {
                 Some(self.problem(level, text, "Check the other servers and the network between them."))
             }
             Service::No { reason: Some(reason) } => {
-                let (condition, remedy) = split_remedy(reason);
-                Some(self.problem(level, format!("{name} is not serving: {condition}."), remedy))
+                let reason = Reason::parse(reason);
+                Some(self.problem(
+                    level,
+                    format!("{name} is not serving: {}.", reason.cause),
+                    reason.advice(),
+                ))
             }
             Service::No { reason: None } => {
                 let remedy = "Check that a majority of the voting servers is running and that it can reach them. \
@@ -250,7 +246,8 @@ impl Server {
                 Some(self.problem(level, format!("{name} is not serving: {NOT_READY}."), remedy))
             }
             Service::Untold { why } => {
-                let (condition, remedy) = split_remedy(why);
+                let why = Reason::parse(why);
+                let (condition, remedy) = (&why.cause, why.advice());
                 let remedy = if remedy.is_empty() { "Query it directly from its own host." } else { &remedy };
                 Some(self.problem(
                     Level::Warning,
@@ -273,12 +270,6 @@ impl Server {
     pub fn notes(&self) -> impl Iterator<Item = Problem> {
         wording::notes(&self.notes).into_iter().filter_map(|note| note.problem(self))
     }
-}
-
-/// Splits a reason of the form `condition; remedy`, and turns the remedy into a sentence.
-fn split_remedy(reason: &str) -> (String, String) {
-    let note = Note::with_message(Kind::Other, reason);
-    (note.finding(), note.advice())
 }
 
 /// Capitalizes a clause, unless it starts with an address, and ends it with a full stop.

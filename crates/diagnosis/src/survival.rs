@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::member_report::MemberReport;
 use crate::format::{Several, counted};
 use crate::health::note::Note;
+use crate::health::reason::Reason;
 use crate::health::wording::warns_of_stalled_disk;
 use crate::health::{Server, Service, listed};
 
@@ -151,7 +152,7 @@ impl Survival {
     }
 
     /// Returns a warning with its remedy if voters that run and serve do not count. Their status looks healthy otherwise.
-    pub fn weakness(&self) -> Option<String> {
+    pub fn weakness(&self) -> Option<Reason> {
         let lagging = self.voters.iter().filter(|(_, fault)| **fault == Some(Fault::Lagging));
         let lagging: Vec<String> = lagging.map(|(id, _)| id.to_string()).collect();
         let lagging = match &lagging[..] {
@@ -170,7 +171,7 @@ impl Survival {
             failures => counted(failures, "failure"),
         };
         let causes = Vec::from_iter(lagging.into_iter().chain(links)).join(", and ");
-        Some(format!("the ensemble tolerates {tolerated}, because {causes}; {remedy}"))
+        Some(Reason::new(format!("the ensemble tolerates {tolerated}, because {causes}"), remedy))
     }
 
     fn keeps_leader(&self, stopped: Option<i64>) -> bool {

@@ -1,5 +1,6 @@
 //! Explains handshake failures to the operator.
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::UnixTime;
@@ -38,7 +39,10 @@ pub fn explain(error: &Error, side: Side, trust_store: &str) -> String {
         Error::NoCertificatesPresented => "the client sent no certificate, and one is required; \
             give it a key store, or set clientAuth to want"
             .to_owned(),
-        Error::InvalidCertificate(error) => not_accepted(error, peer, trust_store),
+        Error::InvalidCertificate(error) => {
+            let (whose, own) = (format!("the {peer}'s certificate"), format!("the {peer}'s own"));
+            not_accepted(error, peer, [&whose, &own], trust_store).to_string()
+        }
         Error::AlertReceived(alert) => refused(*alert, side),
         Error::PeerIncompatible(
             PeerIncompatible::NoCipherSuitesInCommon | PeerIncompatible::NoKxGroupsInCommon,
@@ -62,49 +66,67 @@ pub fn explain_closed(side: Side) -> &'static str {
     }
 }
 
-fn not_accepted(error: &CertificateError, peer: &str, trust_store: &str) -> String {
-    let whose = format!("the {peer}'s certificate");
-    match error {
-        CertificateError::UnknownIssuer => format!(
-            "{whose} is signed by an authority that is not in the trust store {trust_store}; \
-             import that authority's certificate, or the {peer}'s own"
+/// The reason why a certificate is not accepted.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub cause: String,
+    /// Empty if there is none.
+    pub remedy: String,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause)?;
+        if self.remedy.is_empty() { Ok(()) } else { write!(f, "; {}", self.remedy) }
+    }
+}
+
+/// The text calls the certificate `whose`, and in contrast to its authority's, `own`.
+pub(crate) fn not_accepted(
+    error: &CertificateError,
+    peer: &str,
+    [whose, own]: [&str; 2],
+    trust_store: &str,
+) -> Refusal {
+    let (cause, remedy): (String, &str) = match error {
+        CertificateError::UnknownIssuer => (
+            format!("is signed by an authority that is not in the trust store {trust_store}"),
+            &format!("import that authority's certificate, or {own}"),
         ),
-        CertificateError::ExpiredContext { not_after, .. } => {
-            format!("{whose} expired on {}; renew it", day(*not_after))
-        }
+        CertificateError::ExpiredContext { not_after, .. } => (format!("expired on {}", day(*not_after)), "renew it"),
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("{whose} is not valid before {}; compare the clocks of both machines", day(*not_before))
+            (format!("is not valid before {}", day(*not_before)), "compare the clocks of both machines")
         }
-        CertificateError::BadSignature => format!(
-            "{whose} or the handshake has an invalid signature; \
-             an authority in the trust store {trust_store} may have been recreated under its old name"
+        CertificateError::BadSignature => (
+            "or the handshake has an invalid signature".to_owned(),
+            &format!("an authority in the trust store {trust_store} may have been recreated under its old name"),
         ),
-        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => format!(
-            "{whose} or one in its chain has an unsupported signature or key type, such as SHA-1 or RSA with 1024 bits; \
-             reissue it with SHA-256 and RSA with 2048 bits or P-256"
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => (
+            "or one in its chain has an unsupported signature or key type, such as SHA-1 or RSA with 1024 bits".to_owned(),
+            "reissue it with SHA-256 and RSA with 2048 bits or P-256",
         ),
-        CertificateError::Revoked => format!("{whose} has been revoked"),
-        CertificateError::InvalidPurpose => format!(
-            "{whose} is not meant for a {peer}: its extended key usage lacks {peer} authentication; issue another"
+        CertificateError::Revoked => ("has been revoked".to_owned(), ""),
+        CertificateError::InvalidPurpose => (
+            format!("is not meant for a {peer}: its extended key usage lacks {peer} authentication"),
+            "issue another",
         ),
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            format!(
-                "{whose} is for {} and not for {}; connect by one of its names, or issue it for this one",
-                some_of(presented),
-                expected.to_str()
-            )
-        }
+        CertificateError::NotValidForNameContext { expected, presented } => (
+            format!("is for {} and not for {}", some_of(presented), expected.to_str()),
+            "connect by one of its names, or issue it for this one",
+        ),
         CertificateError::Other(OtherError(reason))
             if matches!(reason.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
         {
-            format!(
-                "{whose} is marked as a CA certificate (CA:TRUE); issue it without that, \
-                 or import it into the trust store {trust_store}"
+            (
+                "is marked as a CA certificate (CA:TRUE)".to_owned(),
+                &format!("issue it without that, or import it into the trust store {trust_store}"),
             )
         }
-        CertificateError::Other(reason) => format!("{whose} is not accepted: {reason}"),
-        other => format!("{whose} is not accepted: {other}"),
-    }
+        CertificateError::Other(reason) => (format!("is not accepted: {reason}"), ""),
+        other => (format!("is not accepted: {other}"), ""),
+    };
+    Refusal { cause: format!("{whose} {cause}"), remedy: remedy.to_owned() }
 }
 
 /// Formats the first few names. A certificate may contain thousands, with arbitrary content.

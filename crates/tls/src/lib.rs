@@ -63,7 +63,7 @@ pub use authority::{Authority, Issued};
 pub use certificate::CertificateInfo;
 pub use config::{ClientAuth, Loaded, TlsSettings};
 pub use error::{Problem, TlsError};
-pub use explain::{Side, explain, explain_closed};
+pub use explain::{Refusal, Side, explain, explain_closed};
 pub use hello::ClientHello;
 pub use identity::x509_id;
 pub use names::{host_names, is_for_client, is_for_host, may_be_server};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use ostler_analysis::limits::duration;
 use ostler_diagnosis::health::note::{Class, Kind, Note};
-use ostler_diagnosis::health::{Level, MEMBERS_CHANGE, about_to_expire, lost};
+use ostler_diagnosis::health::reason::Reason;
+use ostler_diagnosis::health::{Level, MEMBERS_CHANGE};
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::MemoryPressure;
 
@@ -22,8 +23,6 @@ const STALLED_MS: u64 = 5_000;
 const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(86_400);
 /// Warn if a disk is projected to fill up within this time.
 const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
-const MIGRATION_TRIAL: &str = "session passwords are predictable, as in ZooKeeper; remove ostler.migrationTrial \
-    when you no longer need a rollback";
 
 impl Metrics {
     /// Returns the server's partial failures, most severe first.
@@ -68,8 +67,13 @@ impl Metrics {
             notes.push(note);
         }
         let Sources { backups, migration, .. } = &self.sources;
-        let noted = |kind, message: Option<String>| message.map(|message| Note::with_message(kind, &message));
-        let trial = migration.is_trial().then_some(MIGRATION_TRIAL);
+        let noted = |kind, reason: Option<Reason>| reason.map(|reason| Note::of(kind, reason));
+        let trial = migration.is_trial().then(|| {
+            Reason::new(
+                "session passwords are predictable, as in ZooKeeper",
+                "remove ostler.migrationTrial when you no longer need a rollback",
+            )
+        });
         notes.extend(noted(Kind::WeakQuorum, self.weakness()));
         notes.extend(noted(Kind::ServerLines, self.lines_notice()));
         notes.extend(self.service().missing_levels.as_ref().map(super::feature_levels::note));
@@ -77,12 +81,12 @@ impl Metrics {
         notes.extend(self.set_aside());
         notes.extend(noted(
             Kind::BackupsFailing,
-            backups.as_ref().and_then(|backups| backups.lasting_failure()),
+            backups.as_ref().and_then(|backups| backups.lasting_failure()).map(Reason::parse),
         ));
         notes.extend(self.low_memory());
         notes.extend(self.full_disk());
         notes.extend(self.outlook.lock().notes());
-        notes.extend(noted(Kind::Migration, migration.note().or(trial).map(str::to_owned)));
+        notes.extend(noted(Kind::Migration, migration.note().map(Reason::parse).or(trial)));
         notes.extend(self.session_notes());
         notes.extend(
             self.is_membership_changing().then(|| Note::new(Kind::MembershipChange, MEMBERS_CHANGE, "")),
@@ -102,9 +106,9 @@ impl Metrics {
         ))
     }
 
-    pub(crate) fn lines_notice(&self) -> Option<String> {
+    pub(crate) fn lines_notice(&self) -> Option<Reason> {
         let faults = self.sources.resources.faults();
-        faults.address_notice().or_else(|| faults.lines_notice())
+        faults.address_notice().or_else(|| faults.lines_notice()).map(Reason::parse)
     }
 
     fn is_membership_changing(&self) -> bool {
@@ -140,11 +144,11 @@ impl Metrics {
             return Vec::new();
         }
         let expiring = status.expiry.is_alarm_raised.then(|| {
-            Note::with_message(Kind::SessionsExpiring, &about_to_expire(status.expiry.about_to_expire))
+            Note::of(Kind::SessionsExpiring, Reason::about_to_expire(status.expiry.about_to_expire))
         });
         let gone = self.sources.recorder.expired_since(clock::wall_ms() - RECENT_MINUTES * 60_000);
         let gone = (gone >= MIN_LOST_SESSIONS)
-            .then(|| Note::with_message(Kind::SessionsLost, &lost(gone, RECENT_MINUTES)));
+            .then(|| Note::of(Kind::SessionsLost, Reason::lost(gone, RECENT_MINUTES)));
         expiring.into_iter().chain(gone).collect()
     }
 }

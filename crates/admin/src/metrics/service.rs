@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ostler_diagnosis::events::Slowdown;
 use ostler_diagnosis::health::DRAINED;
 use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::{Presence, ServiceView};
 use ostler_platform::clock;
 use ostler_runtime::stats::{Metric, Mode, Number, Value};
@@ -48,12 +49,12 @@ impl Metrics {
     }
 
     /// Returns the cause and the remedy if disks keep this server from serving.
-    pub(crate) fn blocking_disks(&self) -> Option<String> {
+    pub(crate) fn blocking_disks(&self) -> Option<Reason> {
         self.assess(|assessment| assessment.blocking_disks())
     }
 
     /// Returns the cause and the remedy of a late contact with the quorum.
-    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<String> {
+    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<Reason> {
         self.assess(|assessment| assessment.contact_delay(has_leader))
     }
 

@@ -3,6 +3,7 @@
 use ostler_diagnosis::events::Slowdown;
 use ostler_diagnosis::health::listed;
 use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::{HUNG_DISK_MS, MemberService, Presence, RoundTrip, ServiceView};
 use ostler_types::time::{Millis, MonoTime};
 
@@ -177,7 +178,7 @@ impl<'v> Assessment<'v> {
     }
 
     /// Returns the cause and the remedy if disks keep this server from serving.
-    pub(crate) fn blocking_disks(&self) -> Option<String> {
+    pub(crate) fn blocking_disks(&self) -> Option<Reason> {
         let is_blocking =
             |member: &&MemberService| self.without_stall(disk_time(member)) >= SEVERE * self.threshold;
         let voters: Vec<_> = self.view.reporting().filter(|member| member.votes).collect();
@@ -186,19 +187,22 @@ impl<'v> Assessment<'v> {
             blocking = vec![Some(self.own).filter(is_blocking)?];
         }
         let Suspect { cause, remedy, .. } = Suspect::disks(&blocking, Millis::ZERO);
-        Some(format!("{cause}; {remedy}"))
+        Some(Reason::new(cause, remedy))
     }
 
     /// Returns the cause and the remedy of a late contact with the quorum. Without a leader, the measurements may show none.
     /// `has_leader` may be a second newer than the view.
-    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<String> {
+    pub(crate) fn contact_delay(&self, has_leader: bool) -> Option<Reason> {
         if self.stall.is_some_and(|stall| stall.age <= LAPSE_MS) {
-            return Some(format!("the core thread of {} has stalled; {CHECK_PAUSE}", named(&[self.own])));
+            return Some(Reason::new(
+                format!("the core thread of {} has stalled", named(&[self.own])),
+                CHECK_PAUSE,
+            ));
         }
         let time = self.request_time().max(LAPSE_MS);
         let fallback = || has_leader.then(|| Suspect::replication(time));
         let Suspect { cause, remedy, .. } = self.explanation(time).or_else(fallback)?;
-        Some(format!("{cause}; {remedy}"))
+        Some(Reason::new(cause, remedy))
     }
 
     /// Returns the fault that accounts for a delay of `time`.
@@ -495,7 +499,7 @@ mod tests {
         let cause = |hung: &[usize]| {
             let mut view = view(0);
             hung.iter().for_each(|&id| times(&mut view, id).fsync_age = HUNG_DISK_MS);
-            assess(&view).blocking_disks().map(|text| text.split(';').take(1).collect::<String>())
+            assess(&view).blocking_disks().map(|reason| reason.cause)
         };
         assert_eq!((cause(&[]), cause(&[1])), (None, None));
         assert_eq!(cause(&[3]).unwrap(), "the disk of server 3 is not responding");
@@ -528,10 +532,7 @@ mod tests {
             let mut view = view(0);
             fault(&mut view);
             assert_eq!(
-                assess(&view)
-                    .contact_delay(view.leader.is_some())
-                    .as_deref()
-                    .and_then(|text| text.split(';').next()),
+                assess(&view).contact_delay(view.leader.is_some()).map(|reason| reason.cause).as_deref(),
                 cause
             );
         }
@@ -560,7 +561,7 @@ mod tests {
             (4_000, "replication takes"),
             (11_000, "the network"),
         ] {
-            let cause = assess(&view).after_stall(stall(since_ms)).contact_delay(true).unwrap();
+            let cause = assess(&view).after_stall(stall(since_ms)).contact_delay(true).unwrap().cause;
             assert!(cause.starts_with(start), "{cause}");
         }
     }

@@ -1,5 +1,6 @@
 //! The note, the `srvr` lines and the health check that derive from the ensemble's failure tolerance.
 
+use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::survival::{Fault, MemberReport};
 use ostler_types::time::Millis;
 
@@ -23,7 +24,7 @@ impl Metrics {
     }
 
     /// Only the leader reports this, because only it knows the progress of all disks.
-    pub(super) fn weakness(&self) -> Option<String> {
+    pub(super) fn weakness(&self) -> Option<Reason> {
         let view = self.service();
         let is_lasting = view.at.since(view.weak_since?) >= LASTING_MS;
         let leads_others = view.leader == Some(view.own) && view.voters().count() > 1;

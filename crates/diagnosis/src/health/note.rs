@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use super::{Level, Notes, Problem, Server, sentence, wording};
+use super::reason::Reason;
+use super::{Level, Notes, Problem, Server, wording};
 
 /// Starts the line of `srvr` that has a [tag](Note::tag) for each of the following notes.
 const TAGS: &str = "Note kinds: ";
 
-/// The subject of a note.
+/// The kind of problem that a note reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     WritesRefused,
@@ -110,11 +111,15 @@ impl Note {
         }
     }
 
-    /// Returns the note that is [displayed](fmt::Display) as `message`. Log messages have the same form.
-    pub fn with_message(kind: Kind, message: &str) -> Note {
-        let (finding, remedy) = message.split_once("; ").unwrap_or((message, ""));
+    pub fn of(kind: Kind, Reason { cause, remedy }: Reason) -> Note {
+        Note::new(kind, cause, remedy)
+    }
+
+    /// Reads a note that another process has [displayed](fmt::Display) as `message`.
+    pub(super) fn with_message(kind: Kind, message: &str) -> Note {
+        let Reason { cause: finding, remedy } = Reason::parse(message);
         let measured = finding.strip_suffix(')').and_then(|finding| finding.split_once(" ("));
-        let (condition, figures) = measured.filter(|_| kind == Kind::SlowRequests).unwrap_or((finding, ""));
+        let (condition, figures) = measured.filter(|_| kind == Kind::SlowRequests).unwrap_or((&finding, ""));
         Note { figures: figures.to_owned(), ..Note::new(kind, condition, remedy) }
     }
 
@@ -124,6 +129,10 @@ impl Note {
             true => self.condition.clone(),
             false => format!("{} ({})", self.condition, self.figures),
         }
+    }
+
+    pub fn reason(&self) -> Reason {
+        Reason::new(self.finding(), &self.remedy)
     }
 
     /// Whether the note is a reason not to stop another server now.
@@ -147,7 +156,7 @@ impl Note {
 
     /// Returns the remedy as a sentence, or nothing.
     pub fn advice(&self) -> String {
-        if self.remedy.is_empty() { String::new() } else { sentence(&self.remedy) }
+        self.reason().advice()
     }
 
     /// Whether two servers report the same problem. The kind does not count, since an earlier release does not report it.
@@ -173,8 +182,7 @@ impl Note {
 
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.finding())?;
-        if self.remedy.is_empty() { Ok(()) } else { write!(f, "; {}", self.remedy) }
+        self.reason().fmt(f)
     }
 }
 

@@ -67,13 +67,13 @@ fn star() -> Survival {
 #[test]
 fn only_faults_of_serving_voters_are_a_weakness() {
     assert_eq!(
-        star().weakness().unwrap(),
+        star().weakness().unwrap().to_string(),
         "the ensemble tolerates no failure, because there is no link between servers 1 and 2, 1 and 3, 1 and 4, 2 and 3, \
          2 and 4, 3 and 4; check the network and the firewalls between these servers"
     );
     let mut five = Survival::new((1..=5).map(|id| (id, None)), Some(5));
     five.add_fault(1, Fault::Lagging);
-    let weakness = five.weakness().unwrap();
+    let weakness = five.weakness().unwrap().to_string();
     assert!(weakness.starts_with("the ensemble tolerates 1 failure, because server 1 has not"), "{weakness}");
     let mut down = Survival::new([(1, None), (2, None), (3, Some(Fault::Unreachable))], Some(1));
     down.break_link(2, 3);

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use super::Stores;
 use crate::certificate::CertificateInfo;
 use crate::config::ClientAuth;
-use crate::explain::{Side, explain};
+use crate::explain::{Refusal, Side, explain, not_accepted};
 use crate::hello::ClientHello;
 use crate::names::{is_for_host, may_be_server};
 use crate::suites::cryptography;
@@ -34,19 +34,25 @@ pub struct MissingList {
 }
 
 impl Stores {
-    /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it", and may have a
-    /// remedy after a semicolon. Host names are not checked.
-    pub fn refusal(&self, chain: Chain<'_>, side: Side) -> Option<String> {
+    /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it".
+    /// Host names are not checked.
+    pub fn refusal(&self, chain: Chain<'_>, side: Side) -> Option<Refusal> {
         let purpose = match side {
             Side::Server if self.settings.client_auth == ClientAuth::None => return None,
             Side::Server => Purpose::CLIENT,
             Side::Client => Purpose::SERVER,
         };
         let trust = self.trust.as_ref()?;
-        let Some((own, others)) = chain.split_first() else { return Some("it is missing".to_owned()) };
-        let error = trust.check(own, others, purpose, UnixTime::now()).err()?;
-        let (text, whose) = (explain(&error, side, &self.trust_store()), format!("the {}'s", side.peer()));
-        Some(text.replace(&format!("{whose} certificate"), "it").replace(&format!("{whose} own"), "this one"))
+        let without_remedy = |cause| Refusal { cause, remedy: String::new() };
+        let Some((own, others)) = chain.split_first() else {
+            return Some(without_remedy("it is missing".to_owned()));
+        };
+        Some(match trust.check(own, others, purpose, UnixTime::now()).err()? {
+            rustls::Error::InvalidCertificate(error) => {
+                not_accepted(&error, side.peer(), ["it", "this one"], &self.trust_store())
+            }
+            other => without_remedy(explain(&other, side, &self.trust_store())),
+        })
     }
 
     /// Returns the first message that a client with these stores sends.
@@ -126,9 +132,9 @@ impl Stores {
         if old_own.ends < now || !is_mutual && self.chain() == old.chain() {
             return None;
         }
-        let with_remedy = |cause: String| match cause.split_once("; ") {
-            Some((cause, _)) if !is_mutual => format!("{cause}; {UNKNOWN_ISSUER}"),
-            _ => cause,
+        let with_remedy = |refusal: Refusal| match is_mutual || refusal.remedy.is_empty() {
+            true => refusal.to_string(),
+            false => format!("{}; {UNKNOWN_ISSUER}", refusal.cause),
         };
         // Clients may know the server only by other names.
         let has_host = hosts.iter().any(|host| is_for_host(&old.chain()[0], host));
@@ -144,7 +150,7 @@ impl Stores {
                 (!may_be_server(&chain[0]))
                     .then(|| "its extended key usage lacks server authentication; issue another".to_owned()),
                 stores.refusal(chain, Side::Client).filter(|_| !is_trusted_elsewhere).map(with_remedy),
-                stores.refusal(chain, Side::Server).filter(|_| is_mutual),
+                stores.refusal(chain, Side::Server).filter(|_| is_mutual).map(with_remedy),
                 (!hosts.iter().any(|host| is_for_host(&chain[0], host)))
                     .then(|| format!("it is not for {}; issue one for this host", hosts.join(" or "))),
             ]

@@ -40,7 +40,7 @@ fn is_revoked(stores: &Stores, chain: &str) -> bool {
     let chain = Vec::from_iter(CertificateDer::pem_slice_iter(text.as_bytes()).map(Result::unwrap));
     let refusal = stores.refusal(&chain, Side::Server);
     assert_eq!(
-        refusal.as_ref().is_some_and(|it| it.contains("revoked")),
+        refusal.as_ref().is_some_and(|it| it.cause.contains("revoked")),
         stores.revokes(&chain),
         "{refusal:?}"
     );

@@ -1,6 +1,7 @@
 //! The status that each server reports about itself for the overview.
 
 use ostler_diagnosis::health::note::{self, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::health::{Name, Notes, Server, Service};
 use ostler_diagnosis::survival::MemberReport;
 use ostler_engine::CoreStatus;
@@ -53,7 +54,7 @@ pub(super) struct MemberStatus {
     /// Whether the server waits for the expansion of a single server or is [isolated](isolation), and does not just lack a quorum.
     pub(super) is_expanding: bool,
     /// The cause and the remedy, if the server is not serving. Releases before 0.4.0 report none.
-    pub(super) reason: Option<String>,
+    pub(super) reason: Option<Reason>,
     /// None without `ostler.backup.to`.
     pub(super) backup: Option<BackupState>,
 }
@@ -117,7 +118,7 @@ impl MemberStatus {
     /// Converts this status, without its [notes](Self::notes), to the input of the health evaluation.
     pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
-            None => Service::No { reason: self.reason.clone() },
+            None => Service::No { reason: self.reason.clone().map(String::from) },
             Some("read-only") => Service::ReadOnly,
             Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ostler_analysis::limits::{self, Described, Limit};
 use ostler_diagnosis::health::note::{self, Kind, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::health::{self, Health, Name, Notes, Scope, Service};
 use ostler_diagnosis::survival::{MemberReport, MemberState, Survival};
 use ostler_peers::AskError;
@@ -303,10 +304,10 @@ fn disconnect_frozen(statuses: &mut [MemberStatus], late: &[i64]) {
 }
 
 /// Late queries show a frozen voter before the server itself notices it.
-fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Option<String> {
+fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Option<Reason> {
     let is_reachable = |id| id == status.server || status.connected.contains(&id) && !late.contains(&id);
     match MissingVoters::among(voters, is_reachable) {
-        _ if status.is_removed => Some(REMOVED.to_owned()),
+        _ if status.is_removed => Some(Reason::new(REMOVED, "")),
         Some(missing) if !status.is_expanding => Some(missing.reason()),
         _ => status.reason.clone(),
     }
@@ -338,7 +339,7 @@ impl State {
         let MemberStatus { version, up_since_ms, .. } = status.clone();
         let Some(mode) = status.mode.clone() else {
             // The remedy is in `health`.
-            let reason = status.reason.as_deref().unwrap_or(health::NOT_READY).split("; ").take(1).collect();
+            let reason = status.reason.as_ref().map_or(health::NOT_READY, |reason| &reason.cause).to_owned();
             return State::NotServing { reason, version, up_since_ms };
         };
         State::Serving(ServingStats {
@@ -443,10 +444,10 @@ mod tests {
 
     #[test]
     fn the_reason_names_a_lost_quorum_only_if_too_few_voters_are_reachable() {
-        let reason = Some("it has no leader".to_owned());
+        let reason = Some(Reason::new("it has no leader", ""));
         let status = MemberStatus { server: 1, connected: vec![2], reason, ..MemberStatus::default() };
         assert_eq!(why_not_serving(&status, &[1, 2, 3], &[]), status.reason);
-        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[2]), Some(health::no_quorum(&[2, 3])));
+        assert_eq!(why_not_serving(&status, &[1, 2, 3], &[2]), Some(Reason::no_quorum(&[2, 3])));
     }
 
     #[test]

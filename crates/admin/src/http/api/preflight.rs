@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use ostler_analysis::next_start::Report;
 use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_platform::tls::{Audience, KeySet, RELOAD_INTERVAL, damaged_revocations};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
@@ -30,7 +31,7 @@ use crate::http::Context;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Members differ for up to this long after a file has changed on all of them at once.
 const RELOAD_TIME: Duration = Duration::from_secs(5);
-const MAX_CAUSE_BYTES: usize = 1 << 10;
+const MAX_REASON_BYTES: usize = 1 << 10;
 
 /// Checks periodically, and for the word `next`, until the sender of `requests` is dropped.
 pub fn run(context: &Context, requests: &Receiver<FourLetterRequest>) {
@@ -61,18 +62,21 @@ fn check(context: &Context, is_requested: bool) -> Report {
     let mut files = context.api.files.lock();
     let files = files.get_or_insert_with(|| Files::new(&context.server.config));
     files.refresh(context);
-    let kept = |what: &str, cause: &str| note(Kind::ReloadFailed, &format!("it keeps its old {what}"), cause);
+    let kept =
+        |what: &str, reason: &Reason| note(Kind::ReloadFailed, &format!("it keeps its old {what}"), reason);
     let stores = reload_stores(context, files);
     let (mut notes, round) = next_start(context, files, is_requested);
-    let report = Report {
-        problems: notes.iter().map(Note::to_string).collect(),
-        unreachable: round.unreachable.clone(),
-    };
+    let report =
+        Report { problems: notes.iter().map(Note::reason).collect(), unreachable: round.unreachable.clone() };
     notes.extend(stores.iter().map(|cause| kept("key and trust stores", cause)));
     notes.extend(files.kept_passwords.iter().map(|(what, cause)| kept(what, cause)));
     let stores_in_use = context.server.metrics.certificates().all().into_iter().map(|keys| keys.current());
     let lists = BTreeSet::from_iter(stores_in_use.flat_map(|set| set.stores.revocation_warnings()));
-    notes.extend(lists.first().map(|cause| note(Kind::Certificate, "check its revocation lists", cause)));
+    notes.extend(
+        lists
+            .first()
+            .map(|cause| note(Kind::Certificate, "check its revocation lists", &Reason::parse(cause))),
+    );
     let differences = agreement::differences(&round.settings(context));
     if differences.is_empty() {
         files.members_differ_since = None;
@@ -91,11 +95,11 @@ fn check(context: &Context, is_requested: bool) -> Report {
 }
 
 /// Returns the causes for which changed stores are not in use.
-fn reload_stores(context: &Context, files: &Files) -> Vec<String> {
+fn reload_stores(context: &Context, files: &Files) -> Vec<Reason> {
     let (server, certificates) = (&context.server, context.server.metrics.certificates());
     files.name_revocation_lists(certificates);
     let causes = certificates.reload(|audience, new, old| match audience {
-        Audience::Servers => peers::refusal(context, new, old),
+        Audience::Servers => peers::refusal(context, new, old).map(String::from),
         Audience::Clients | Audience::Https => audience.regression(new, old, &peers::own_hosts(server)),
     });
     if certificates
@@ -104,7 +108,7 @@ fn reload_stores(context: &Context, files: &Files) -> Vec<String> {
     {
         server.workers.iter().for_each(|worker| worker.send(WorkerMessage::CloseRevoked));
     }
-    causes
+    causes.into_iter().map(Reason::parse).collect()
 }
 
 /// Returns the problems of the next start, and the answers of the other members.
@@ -122,6 +126,7 @@ fn next_start(context: &Context, files: &Files, is_requested: bool) -> (Vec<Note
     let compare =
         |audience, next: &Option<Arc<KeySet>>, check: &dyn Fn(&Stores, &Stores) -> Option<String>| {
             check(&next.as_ref()?.stores, &server.metrics.certificates().get(audience)?.current().stores)
+                .map(Reason::parse)
         };
     let regression = |audience: Audience, next| {
         compare(audience, next, &|new, old| audience.regression(new, old, &peers::own_hosts(server)))
@@ -131,7 +136,7 @@ fn next_start(context: &Context, files: &Files, is_requested: bool) -> (Vec<Note
             .or_else(|| compare(Audience::Servers, servers, &damaged_revocations))
             .or_else(|| compare(Audience::Https, https, &damaged_revocations))
     };
-    let problem = |effect, cause: Option<String>| Some(note(Kind::NextStart, effect, &cause?));
+    let problem = |effect, cause: Option<Reason>| Some(note(Kind::NextStart, effect, &cause?));
     let conflict = round.conflict(|| regression(Audience::Servers, servers));
     let problem = problem(
         "it could not rejoin after a restart",
@@ -151,10 +156,15 @@ fn next_start(context: &Context, files: &Files, is_requested: bool) -> (Vec<Note
     (Vec::from_iter(problem), round)
 }
 
-/// `cause` is an error message, which may have several lines, and a remedy after a semicolon.
-fn note(kind: Kind, effect: &str, cause: &str) -> Note {
-    let words = Vec::from_iter(cause[..cause.floor_char_boundary(MAX_CAUSE_BYTES)].split_whitespace());
-    let cause = words.join(" ").replace("; remedy: ", "; ");
-    let (cause, remedy) = cause.split_once("; ").unwrap_or((&cause, "repair the file or the setting"));
-    Note::new(kind, format!("{effect}: {cause}"), remedy.trim_end_matches(['.', '?']))
+/// Returns a note on one line and of limited length. `reason` may come from an error message, which has neither property.
+fn note(kind: Kind, subject: &str, reason: &Reason) -> Note {
+    let line = |text: &str, bytes| {
+        Vec::from_iter(text[..text.floor_char_boundary(bytes)].split_whitespace()).join(" ")
+    };
+    let remedy = line(&reason.remedy, MAX_REASON_BYTES.saturating_sub(reason.cause.len() + "; ".len()));
+    let remedy = match remedy.strip_prefix("remedy: ").unwrap_or(&remedy) {
+        "" => "repair the file or the setting",
+        remedy => remedy.trim_end_matches(['.', '?']),
+    };
+    Note::of(kind, Reason::new(line(&reason.cause, MAX_REASON_BYTES), remedy).about(subject))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ostler_analysis::next_start::{Report, WORD};
 use ostler_diagnosis::health::note::{Kind, Note};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::health::{Level, Problem};
 use ostler_diagnosis::survival::Fault;
 
@@ -51,17 +52,20 @@ pub(super) async fn run(access: &Access, sample: &Sample, time_limit: Duration) 
 /// Returns the reasons against the stop, apart from broken links between the remaining voters.
 pub(super) fn reasons(sample: &Sample) -> Vec<Problem> {
     let mut reasons = Vec::new();
-    let mut add = |at: usize, message: &str| {
-        let note = Note { severity: Level::Critical, ..Note::with_message(Kind::NextStart, message) };
+    let mut add = |at: usize, reason: Reason| {
+        let note = Note { severity: Level::Critical, ..Note::of(Kind::NextStart, reason) };
         reasons.extend(note.problem(&to_diagnosis(&sample.answers[at])));
     };
     for (&at, report) in &sample.reports {
         match report {
-            Ok(report) if at == sample.stopped => report.problems.iter().for_each(|problem| add(at, problem)),
+            Ok(report) if at == sample.stopped => {
+                report.problems.iter().for_each(|problem| add(at, problem.clone()))
+            }
             Ok(_) => {}
             Err(error) => add(
                 at,
-                &format!("the check of its files and links has failed: {error}; try again, or see its log"),
+                Reason::parse(format!("{error}; try again, or see its log"))
+                    .about("the check of its files and links has failed"),
             ),
         }
     }
@@ -78,7 +82,8 @@ pub(super) fn reasons(sample: &Sample) -> Vec<Problem> {
                 "it has no working link with server {}, which may lead after the stop",
                 sample.id(leader)
             );
-            add(at, &format!("{effect}, because {cause}; check the network between them, including its MTU"));
+            let remedy = "check the network between them, including its MTU";
+            add(at, Reason::new(format!("{effect}, because {cause}"), remedy));
         }
     }
     reasons

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ostler_config::{ClientTls, ServerConfig};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::AuthSettings;
 use ostler_platform::tls::{Audience, Keys};
 use ostler_runtime::bootstrap::start_files::StartFiles;
@@ -25,20 +26,20 @@ pub(super) fn lockout(
     next: &ServerConfig,
     files: &StartFiles,
     tries_all: bool,
-) -> Option<String> {
+) -> Option<Reason> {
     let limit = if tries_all { usize::MAX } else { MAX_TRIED };
     let keys = context.server.metrics.certificates().get(Audience::Clients);
     // With keys in use, this is a regression, which the caller has ruled out.
     if keys.is_none()
         && let Some(cause) = files.clients.as_ref().and_then(|set| set.stores.refusal_of_all())
     {
-        return Some(cause);
+        return Some(Reason::parse(cause));
     }
     let tls = [context.server.config.tls.as_ref(), next.tls.as_ref()];
     let in_handshake =
         || handshake_refusal(keys.as_ref()?, &files.clients.as_ref()?.stores, [tls[0]?, tls[1]?], limit);
     let cause = in_handshake().or_else(|| login_refusal(context, next, files).map(str::to_owned))?;
-    Some(format!("a connected client {cause}; {REMEDY}"))
+    Some(Reason::new(format!("a connected client {cause}"), REMEDY))
 }
 
 fn handshake_refusal(
@@ -62,10 +63,10 @@ fn handshake_refusal(
     keys.presented().iter().filter(|_| is_asked).take(limit).find_map(|presented| {
         let chain = presented.chain();
         let has_other_host = adds_name_check && !is_for_client(&chain[0], presented.peer().ip(), None);
-        let refusal = new
+        let cause = new
             .refusal(chain, Side::Server)
+            .map(|refusal| refusal.cause)
             .or_else(|| has_other_host.then(|| "it is for another host".to_owned()))?;
-        let cause = refusal.split("; ").next().unwrap_or_default();
         let is_new = old.refusal(chain, Side::Server).is_none() && !new.revokes(chain);
         is_new.then(|| format!("has a certificate that would be refused: {cause}"))
     })

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ostler_config::{SaslConfig, ServerConfig};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::{AuthSettings, SaslSettings};
 use ostler_runtime::bootstrap::start_files::is_pipe;
 use ostler_runtime::client_io::logins;
@@ -14,7 +15,7 @@ use crate::http::Context;
 const USERS: &str = "SASL users";
 
 /// Takes the settings of `next` that need no restart. Returns those that stay because the new ones are unusable, each with the cause.
-pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static str, String)> {
+pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static str, Reason)> {
     let (old, wanted) = (context.authenticator.settings(), logins::auth_settings(next, None));
     let mut new =
         AuthSettings { admins: wanted.admins, failed_resumes: Arc::default(), ..AuthSettings::clone(&old) };
@@ -28,7 +29,7 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
         {
             new.super_digests = wanted.super_digests;
         } else {
-            failures.push(("superDigest", "the new hash has the wrong length; copy it again".to_owned()));
+            failures.push(("superDigest", Reason::new("the new hash has the wrong length", "copy it again")));
         }
     }
     if let (Some(sasl), Some(running)) = (&mut new.sasl, &context.server.config.auth.sasl) {
@@ -39,12 +40,12 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
             match logins::open(&SaslConfig { super_password: next.super_password.clone(), ..running.clone() })
             {
                 Ok(read) if read.mechanism.may_wait() => failures
-                    .push((USERS, "the JAAS file now asks for Kerberos; restart the server".to_owned())),
+                    .push((USERS, Reason::new("the JAAS file now asks for Kerberos", "restart the server"))),
                 Ok(read) => match new_mistake(&read, Some(sasl)) {
                     Some(cause) => failures.push((USERS, cause)),
                     None => sasl.mechanism = read.mechanism,
                 },
-                Err(error) => failures.push((USERS, error.to_string())),
+                Err(error) => failures.push((USERS, Reason::parse(error))),
             }
         }
     }
@@ -58,15 +59,17 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
 }
 
 /// Returns the cause and the remedy if the `new` users have a warning that the `old` ones lack. The text is public, so it names no user.
-pub(super) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Option<String> {
+pub(super) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Option<Reason> {
     let is_new = new
         .mechanism
         .warnings()
         .iter()
         .any(|warning| old.is_none_or(|old| !old.mechanism.warnings().contains(warning)));
     is_new.then(|| {
-        "a user in the JAAS file has an empty password or two entries; correct the one that the log names"
-            .to_owned()
+        Reason::new(
+            "a user in the JAAS file has an empty password or two entries",
+            "correct the one that the log names",
+        )
     })
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use ostler_config::{Overrides, ServerConfig, read_file};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_platform::file_watch::FileWatch;
 use ostler_platform::tls::{Audience, Certificates};
 use ostler_runtime::bootstrap::start_files::StartFiles;
@@ -15,11 +16,11 @@ use crate::http::Context;
 pub(in crate::http::api) struct Files {
     /// The last one that was valid.
     pub(super) config: ServerConfig,
-    config_failure: Option<String>,
+    config_failure: Option<Reason>,
     config_watch: FileWatch,
-    loaded: Result<Option<StartFiles>, String>,
+    loaded: Result<Option<StartFiles>, Reason>,
     /// The passwords that are not in use, and the reasons.
-    pub(super) kept_passwords: Vec<(&'static str, String)>,
+    pub(super) kept_passwords: Vec<(&'static str, Reason)>,
     pub(super) members_differ_since: Option<Instant>,
     credentials_watch: FileWatch,
 }
@@ -51,16 +52,16 @@ impl Files {
         paths.extend(https.iter().flat_map(|tls| tls.settings.files()));
         if self.credentials_watch.has_changed(&paths) || has_new_config {
             self.kept_passwords = credentials::reload(context, &self.config);
-            self.loaded = StartFiles::load(&self.config, https.is_some());
+            self.loaded = StartFiles::load(&self.config, https.is_some()).map_err(Reason::parse);
         }
     }
 
     /// Returns the error of a start, or `None` if the files cannot be read again.
-    pub(super) fn start_files(&self) -> Result<Option<&StartFiles>, String> {
+    pub(super) fn start_files(&self) -> Result<Option<&StartFiles>, Reason> {
         self.config_failure
             .as_ref()
             .map_or(self.loaded.as_ref().map(Option::as_ref), Err)
-            .map_err(String::clone)
+            .map_err(Reason::clone)
     }
 
     /// A first revocation list must not need a restart.
@@ -88,7 +89,7 @@ impl Files {
         }
         let overrides =
             Overrides { jvm_flags: file.overrides.jvm_flags.read_again(), ..file.overrides.clone() };
-        let read = read_file(&file.path, &overrides).map_err(|error| error.public_text());
+        let read = read_file(&file.path, &overrides).map_err(|error| Reason::parse(error.public_text()));
         let checked = read.and_then(|loaded| {
             super::host::check_membership(&context.server, &loaded.config).map(|()| loaded.config)
         });

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ostler_config::{NameCheck, QuorumSecurity, ServerConfig};
 use ostler_datadir::recovery::directories;
+use ostler_diagnosis::health::reason::Reason;
 use ostler_peers::{NameDefault, Secrets, SharedSecrets};
 use ostler_platform::tls::Audience;
 use ostler_runtime::bootstrap::start_files::StartFiles;
@@ -77,14 +78,14 @@ impl Party {
         }
     }
 
-    pub(super) fn next(config: &ServerConfig, files: &StartFiles) -> Result<Party, String> {
+    pub(super) fn next(config: &ServerConfig, files: &StartFiles) -> Result<Party, Reason> {
         let secrets = Secrets {
             configured: files.secrets.clone(),
             optional: Vec::new(),
             directory: Some(directories(&config.data).0),
         };
         let secrets = SharedSecrets::load(&secrets)
-            .map_err(|error| format!("cannot read the stored quorum secret: {error}"))?;
+            .map_err(|error| Reason::parse(error).about("cannot read the stored quorum secret"))?;
         let party = Party::new(config, files.servers.as_ref().map(|set| Stores::clone(&set.stores)), secrets);
         Ok(Party { optional_secrets: SharedSecrets::of(&files.optional_secrets), ..party })
     }
@@ -123,37 +124,43 @@ impl Party {
     }
 
     /// Returns the cause and the remedy if this party, server `own`, would refuse server `other`, whose line has these `hosts`.
-    pub(super) fn refusal(&self, own: i64, other: i64, theirs: &Offer, hosts: &[String]) -> Option<String> {
+    pub(super) fn refusal(&self, own: i64, other: i64, theirs: &Offer, hosts: &[String]) -> Option<Reason> {
         const IN_STEPS: &str =
             "set portUnification=true on all servers before sslQuorum changes, and remove it only afterwards";
         let ours = self.offer();
         if theirs.connects_with_tls && ours.chain.is_empty() {
-            return Some(format!(
-                "server {other} would connect with TLS, which server {own} does not accept; {IN_STEPS}"
+            return Some(Reason::new(
+                format!("server {other} would connect with TLS, which server {own} does not accept"),
+                IN_STEPS,
             ));
         }
         if !theirs.connects_with_tls && !ours.accepts_plaintext {
-            return Some(format!(
-                "server {other} would connect in plaintext, but server {own} requires TLS; {IN_STEPS}"
+            return Some(Reason::new(
+                format!("server {other} would connect in plaintext, but server {own} requires TLS"),
+                IN_STEPS,
             ));
         }
         if !(ours.proofs.is_empty()
             || ours.shares_secret(theirs)
             || theirs.proofs.is_empty() && ours.delivers_secret)
         {
-            return Some(format!(
-                "servers {own} and {other} would have no quorum secret in common; keep the old secret beside the new one until all servers have restarted, and turn quorum.auth.serverRequireSasl off before the other quorum.auth settings"
+            return Some(Reason::new(
+                format!("servers {own} and {other} would have no quorum secret in common"),
+                "keep the old secret beside the new one until all servers have restarted, and turn quorum.auth.serverRequireSasl off before the other quorum.auth settings",
             ));
         }
         if theirs.connects_with_tls
             && self.stores.as_ref().is_some_and(|stores| !theirs.is_answered_by(stores))
         {
-            return Some(format!(
-                "servers {own} and {other} would have no protocol, cipher suite and type of key in common; compare their ssl.quorum settings"
+            return Some(Reason::new(
+                format!(
+                    "servers {own} and {other} would have no protocol, cipher suite and type of key in common"
+                ),
+                "compare their ssl.quorum settings",
             ));
         }
-        let cause = self.certificate_refusal(theirs, hosts)?;
-        Some(format!("server {own} would refuse the certificate of server {other}: {cause}"))
+        let reason = self.certificate_refusal(theirs, hosts)?;
+        Some(reason.about(format!("server {own} would refuse the certificate of server {other}")))
     }
 
     /// Returns the reason why this party could not link with server `other`, if that is set up like the `running` one.
@@ -163,19 +170,22 @@ impl Party {
         own: i64,
         other: i64,
         hosts: &[String],
-    ) -> Option<String> {
+    ) -> Option<Reason> {
         let old = running.offer();
         if running.refusal(other, own, &old, hosts).is_some() {
             return None;
         }
         let is_revoked = self.stores.as_ref().is_some_and(|stores| stores.revokes(&old.chain()));
-        let cause = running
+        let Reason { cause, remedy } = running
             .refusal(other, own, &self.offer(), hosts)
             .or_else(|| self.refusal(own, other, &old, &[]).filter(|_| !is_revoked))?;
-        Some(format!("server {other} cannot be asked, and if it is set up like this one, {cause}"))
+        Some(Reason::new(
+            format!("server {other} cannot be asked, and if it is set up like this one, {cause}"),
+            remedy,
+        ))
     }
 
-    fn certificate_refusal(&self, theirs: &Offer, hosts: &[String]) -> Option<String> {
+    fn certificate_refusal(&self, theirs: &Offer, hosts: &[String]) -> Option<Reason> {
         let (stores, chain, names) = (self.stores.as_ref()?, theirs.chain(), self.security.names);
         let certificate = chain.first()?;
         let asks = stores.settings().client_auth != ostler_tls::ClientAuth::None;
@@ -193,13 +203,18 @@ impl Party {
         roles.into_iter().filter(|role| role.0).find_map(|(_, side, check)| {
             stores
                 .refusal(&chain, side)
+                .map(|refusal| Reason::new(refusal.cause, refusal.remedy))
                 .or_else(|| {
                     (!may_be_server(certificate))
-                        .then(|| "it is a client certificate; issue another".to_owned())
+                        .then(|| Reason::new("it is a client certificate", "issue another"))
                 })
                 .or_else(|| {
-                    (check == NameCheck::Required && !has_name())
-                        .then(|| format!("it is not for {}; issue one for that host", hosts.join(" or ")))
+                    (check == NameCheck::Required && !has_name()).then(|| {
+                        Reason::new(
+                            format!("it is not for {}", hosts.join(" or ")),
+                            "issue one for that host",
+                        )
+                    })
                 })
         })
     }
@@ -300,6 +315,7 @@ mod tests {
             let found = b
                 .refusal(2, 1, &a.offer(), &hosts)
                 .or(a.refusal(1, 2, &b.offer(), &hosts))
+                .map(String::from)
                 .unwrap_or_default();
             assert!(
                 found.contains(expected) && found.is_empty() == expected.is_empty(),

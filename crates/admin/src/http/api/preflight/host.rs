@@ -8,6 +8,7 @@ use std::path::Path;
 use ostler_config::{ListenAddress, MemoryLimit, ServerConfig};
 use ostler_datadir::autocreate;
 use ostler_datadir::recovery::{RecoveryError, directories};
+use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::address_book::agrees_with;
 use ostler_engine::identity::share_address;
 use ostler_platform::listen::{self, PortUse};
@@ -21,21 +22,22 @@ use rustix::fs::Access;
 use crate::handle::ServerHandle;
 
 /// Fails if `next` is not a configuration of this member.
-pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Result<(), Reason> {
     let own = server.recorder.server();
     match &next.ensemble {
         _ if server.state.membership().members.len() <= 1 => Ok(()),
-        None => Err(RecoveryError::NoServerLines(directories(&next.data).0).to_string()),
-        Some(ensemble) if ensemble.server_id != own => {
-            Err(format!("its myid is now {}; write {own} into that file", ensemble.server_id))
-        }
+        None => Err(Reason::parse(RecoveryError::NoServerLines(directories(&next.data).0))),
+        Some(ensemble) if ensemble.server_id != own => Err(Reason::new(
+            format!("its myid is now {}", ensemble.server_id),
+            format!("write {own} into that file"),
+        )),
         Some(_) => Ok(()),
     }
 }
 
 /// Returns the reason why edited server lines would cut this server off. If they give members other addresses, only they are dialed at
 /// first, and a majority must answer.
-pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Option<String> {
+pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Option<Reason> {
     let (own, file, membership) =
         (server.recorder.server(), &next.ensemble.as_ref()?.servers, server.state.membership());
     if *file == server.config.ensemble.as_ref()?.servers || agrees_with(&membership, own, file) {
@@ -48,8 +50,9 @@ pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Opti
     };
     let (id, _) =
         voters().find(|&voter| !is_reached(voter)).filter(|_| !Quorum::holds(voters(), is_reached))?;
-    Some(format!(
-        "its server lines lack the present address of server {id}; correct them, or restart all servers together if they all move"
+    Some(Reason::new(
+        format!("its server lines lack the present address of server {id}"),
+        "correct them, or restart all servers together if they all move",
     ))
 }
 
@@ -61,7 +64,7 @@ fn reaches(line: &ServerSpec, member: &ServerSpec) -> bool {
     share_address(line, member) || !sockets(line).is_disjoint(&sockets(member))
 }
 
-pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), Reason> {
     check_data(server, next)?;
     check_memory(server, next)?;
     if let Some(audit) = next
@@ -71,14 +74,17 @@ pub(super) fn check(server: &ServerHandle, next: &ServerConfig) -> Result<(), St
     {
         require_writable(&audit.file, 1)?;
         if audit.file.is_dir() {
-            return Err(format!("{} is a directory; correct ostler.audit.file", audit.file.display()));
+            return Err(Reason::new(
+                format!("{} is a directory", audit.file.display()),
+                "correct ostler.audit.file",
+            ));
         }
     }
     check_ports(server, next)
 }
 
 /// The data must fit into a lower limit, and into a setting that a start enforces. An observer's limit does not stop its growth.
-fn check_memory(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+fn check_memory(server: &ServerHandle, next: &ServerConfig) -> Result<(), Reason> {
     let bytes = |config: &ServerConfig| {
         if let MemoryLimit::AtMost(bytes) = config.memory_limit { bytes.get() } else { u64::MAX }
     };
@@ -90,15 +96,15 @@ fn check_memory(server: &ServerHandle, next: &ServerConfig) -> Result<(), String
         needed = needed.min(bytes(&server.config));
     }
     if bytes(next) < needed {
-        return Err(format!(
-            "its data may not fit into ostler.memoryLimit; set at least {}M",
-            needed.div_ceil(1 << 20)
+        return Err(Reason::new(
+            "its data may not fit into ostler.memoryLimit",
+            format!("set at least {}M", needed.div_ceil(1 << 20)),
         ));
     }
     Ok(())
 }
 
-fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
+fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), Reason> {
     let (open, wanted, membership) = (addresses(&server.config), addresses(next), server.state.membership());
     let uses = |all: &[(PortUse, ListenAddress)], port| {
         all.iter().filter(|it| it.1.port == port && port != 0).count()
@@ -106,7 +112,7 @@ fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), String>
     if let Some((_, ListenAddress { port, .. })) = wanted.iter().find(|(port_use, it)| {
         !matches!(port_use, PortUse::Servers) && uses(&wanted, it.port) > uses(&open, it.port).max(1)
     }) {
-        return Err(format!("two settings name port {port}; change one of them"));
+        return Err(Reason::new(format!("two settings name port {port}"), "change one of them"));
     }
     // After a reconfig, this process already listens on the quorum port of its new line.
     let own =
@@ -119,17 +125,17 @@ fn check_ports(server: &ServerHandle, next: &ServerConfig) -> Result<(), String>
         let is_own =
             uses(&open, address.port) > 0 || matches!(port_use, PortUse::Servers) && is_in_line(address.port);
         let address = ListenAddress { port: if is_own { 0 } else { address.port }, ..address };
-        listen::bind(port_use, &address, 0, Some(NonZeroU32::MIN)).map_err(|error| error.to_string())?;
+        listen::bind(port_use, &address, 0, Some(NonZeroU32::MIN)).map_err(Reason::parse)?;
     }
     Ok(())
 }
 
 /// A member without any data fetches it from the others, unless it is the sole voter. One that finds only a part does not start.
-fn check_data(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> {
-    autocreate::check_directories(&next.data).map_err(|error| error.to_string())?;
+fn check_data(server: &ServerHandle, next: &ServerConfig) -> Result<(), Reason> {
+    autocreate::check_directories(&next.data).map_err(Reason::parse)?;
     let (status, used, named) =
         (server.metrics.status(), directories(&server.config.data), directories(&next.data));
-    let identity = stored_identity(&RealDisk, &named.0).map_err(|error| error.to_string())?;
+    let identity = stored_identity(&RealDisk, &named.0).map_err(Reason::parse)?;
     let is_sole_voter = status.membership.voters.iter().eq([&status.node]);
     let is_lost = is_sole_voter && status.serving && identity.is_none();
     let both = [(&used.0, &named.0), (&used.1, &named.1)].map(|(used, named)| {
@@ -138,28 +144,28 @@ fn check_data(server: &ServerHandle, next: &ServerConfig) -> Result<(), String> 
     for (named, is_same) in both {
         require_writable(named, usize::MAX)?;
         if is_lost || !is_same && (is_sole_voter || both[0].1 != both[1].1) {
-            return Err(format!(
-                "{} does not have its current data; restore the directory or the setting, and move data only while the server is stopped",
-                named.display()
+            return Err(Reason::new(
+                format!("{} does not have its current data", named.display()),
+                "restore the directory or the setting, and move data only while the server is stopped",
             ));
         }
     }
     match identity {
         Some(identity) if identity.node_id != status.node.0 && status.serving => {
-            Err(format!("{} has the data of another server; check dataDir", named.0.display()))
+            Err(Reason::new(format!("{} has the data of another server", named.0.display()), "check dataDir"))
         }
         _ => Ok(()),
     }
 }
 
 /// A start creates up to `missing` components of the path.
-fn require_writable(path: &Path, missing: usize) -> Result<(), String> {
+fn require_writable(path: &Path, missing: usize) -> Result<(), Reason> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let existing = absolute.ancestors().take(missing.saturating_add(1)).find(|path| path.exists());
     rustix::fs::access(existing.unwrap_or(path), Access::WRITE_OK).map_err(|error| {
-        format!(
-            "cannot write to {}: {error}; check the path, its owner, and ReadWritePaths= of a systemd unit",
-            path.display()
+        Reason::new(
+            format!("cannot write to {}: {error}", path.display()),
+            "check the path, its owner, and ReadWritePaths= of a systemd unit",
         )
     })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ostler_diagnosis::health::reason::Reason;
 use ostler_platform::tls::Audience;
 use ostler_tls::Stores;
 use serde::{Deserialize, Serialize};
@@ -35,7 +36,7 @@ pub(in crate::http::api) struct Answer {
 #[derive(Deserialize, Serialize)]
 struct Judgement {
     offer: Offer,
-    refusal: Option<String>,
+    refusal: Option<Reason>,
 }
 
 impl Question {
@@ -67,7 +68,7 @@ pub(super) struct Round {
     /// Whether all other members have answered. Releases before 0.6.0 cannot.
     is_complete: bool,
     /// The refusal that is assumed for a linked member without an answer.
-    assumed: Option<String>,
+    assumed: Option<Reason>,
 }
 
 impl Round {
@@ -112,7 +113,7 @@ impl Round {
     }
 
     /// Returns the first reason why a link would fail now. If a member has not answered, a `regression` of the stores counts too.
-    pub(super) fn conflict(&self, regression: impl FnOnce() -> Option<String>) -> Option<String> {
+    pub(super) fn conflict(&self, regression: impl FnOnce() -> Option<Reason>) -> Option<Reason> {
         let refusal = self.answers.values().find_map(|answer| answer.current.refusal.clone());
         refusal.or(self.assumed.clone()).or_else(|| if self.is_complete { None } else { regression() })
     }
@@ -131,7 +132,7 @@ impl Round {
 /// Returns the reason to keep the `old` stores: a member that can link with those, but not with the `new` ones.
 ///
 /// A member's pending stores count too. Otherwise servers that all get a new authority at once would wait for each other.
-pub(super) fn refusal(context: &Context, new: &Stores, old: &Stores) -> Option<String> {
+pub(super) fn refusal(context: &Context, new: &Stores, old: &Stores) -> Option<Reason> {
     let (server, running) = (&context.server, Party::running(&context.server));
     let mut round = Round::ask(context, &running.with_stores(new), false);
     round.answers.retain(|_, Answer { current, pending, .. }| {
@@ -145,7 +146,7 @@ pub(super) fn refusal(context: &Context, new: &Stores, old: &Stores) -> Option<S
             .answers
             .retain(|id, _| before.answers.get(id).is_none_or(|answer| answer.current.refusal.is_none()));
     }
-    round.conflict(|| Audience::Servers.regression(new, old, &own_hosts(server)))
+    round.conflict(|| Audience::Servers.regression(new, old, &own_hosts(server)).map(Reason::parse))
 }
 
 pub(super) fn own_hosts(server: &ServerHandle) -> Vec<String> {

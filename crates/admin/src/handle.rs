@@ -25,11 +25,11 @@ use ostler_types::{AuthId, SessionId};
 use ostler_wire::OpCode;
 
 use crate::demand::{CLIENT_BYTES, Demand, RECORD_BYTES, TEXT_COPIES, of_appending};
-use crate::four_letter::{
+use crate::metrics::Metrics;
+use crate::reports::{
     ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
     SessionDeadline, SessionReport, Sessions, Summary,
 };
-use crate::metrics::Metrics;
 use crate::state_reader::{StateReader, Stopping};
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.

@@ -3,15 +3,12 @@
 mod demand;
 pub mod four_letter;
 pub mod handle;
+mod health;
 pub mod history_threads;
 pub mod http;
 pub mod metrics;
-pub mod not_serving;
 mod placement;
-mod quorum_contact;
 pub mod reports;
 pub mod state_reader;
 pub mod supervision;
-mod text_stream;
-mod unavailability;
 mod watch_scan;

@@ -14,7 +14,7 @@ use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::RwLockReadGuard;
 
-use crate::four_letter::DigestReport;
+use crate::reports::DigestReport;
 
 /// Interval between checks for the end of a long command: the time of about ten of its steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -8,7 +8,7 @@ use ostler_platform::{service_manager, side_task};
 use ostler_runtime::messages::{CoreEvent, WorkerMessage};
 
 use crate::handle::ServerHandle;
-use crate::unavailability::Unavailability;
+use crate::health::unavailability::Unavailability;
 
 /// Intervals between checks: until the server first serves, and afterwards.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));

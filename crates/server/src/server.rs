@@ -32,10 +32,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel}
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ostler_admin::four_letter::NotServingResponder;
 use ostler_admin::history_threads::{HistoryThreads, StoppingHistory};
 use ostler_admin::http::api;
 use ostler_admin::metrics::Metrics;
-use ostler_admin::not_serving::NotServingResponder;
 use ostler_admin::supervision::Supervision;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;
@@ -275,7 +275,7 @@ impl Server {
     /// Returns a function that describes the server while it runs.
     pub(crate) fn describer(&self) -> impl Fn() -> Option<String> + Send + Sync + use<> {
         let admin = self.admin.clone();
-        move || Some(ostler_admin::reports::Reporter { server: admin.upgrade()? }.summary())
+        move || Some(ostler_admin::four_letter::Reporter { server: admin.upgrade()? }.summary())
     }
 
     /// Returns the state behind the HTTP port, for tests that call its routes without a socket.

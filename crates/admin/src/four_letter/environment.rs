@@ -4,7 +4,7 @@ use std::{env, fs};
 
 use ostler_runtime::limits::memory::{self, MemoryUsage};
 
-use super::server::VERSION;
+use crate::reports::VERSION;
 
 /// Properties of the process and its host that do not change while the server runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,38 +1,44 @@
 //! Four-letter words: ZooKeeper's plain-text reports for operators and monitoring.
 //!
-//! The functions here only format responses. The caller collects the data, and performs the resets of `crst` and
-//! `srst`. Formats and key names were recorded from Apache ZooKeeper 3.9.5, except for [`path`](fn@path) and [`wcha`],
+//! [`Reporter`] collects the data and performs the resets of `crst` and `srst`. The functions here only format
+//! responses. Formats and key names were recorded from Apache ZooKeeper 3.9.5, except for [`path`](fn@path) and [`wcha`],
 //! which are Ostler extensions. `docs/reference/admin-commands.md` lists the differences, all deliberate.
 //!
 //! A word is handled in this order:
 //!
 //! 1. Parse the connection's first four bytes with [`Word::from_bytes`].
-//! 2. Reply with [`not_whitelisted`] unless [`Whitelist::allows`] the word.
+//! 2. Reply with [`not_whitelisted`] unless the whitelist allows the word.
 //! 3. Reply with [`NOT_SERVING`] if [`Word::needs_serving`] and the server is not serving.
 //! 4. Apply [`Word::effect`], send the response and close the connection.
 
 mod connections;
 mod environment;
 mod monitor;
+mod not_serving;
 mod number;
-pub(crate) mod paths;
+mod paths;
+mod reporter;
 mod server;
 mod sessions;
 mod settings;
+mod text_stream;
 mod watches;
 
-pub use connections::{ConnectionReport, LastOperation, SessionReport, cons};
+pub use connections::cons;
 pub use environment::{Environment, Memory, envi};
 pub use monitor::mntr;
 pub(crate) use monitor::mntr_verbatim;
-pub use number::Summary;
-pub use ostler_config::{Effect, Whitelist, Word};
-pub use ostler_runtime::stats::Mode;
+pub use not_serving::NotServingResponder;
 pub use paths::path;
-pub use server::{DigestReport, ServerReport, Trouble, VERSION, hash, isro, srvr, stat};
-pub use sessions::{ConnectionDeadline, DumpReport, SessionDeadline, Sessions, dump};
-pub use settings::{DataSizes, conf, dirs};
-pub use watches::{WatchTotals, wcha, wchc, wchp, wchs};
+pub use reporter::Reporter;
+pub use server::{hash, isro, srvr, stat};
+pub use sessions::dump;
+pub use settings::{conf, dirs};
+pub use watches::{wcha, wchc, wchp, wchs};
+
+use ostler_config::Word;
+
+use crate::metrics::Trouble;
 
 /// Response to `ruok`, even when the server is not serving. No trailing newline.
 pub const IMOK: &str = "imok";

@@ -1,9 +1,10 @@
 //! `path`, an Ostler extension: the busiest and the slowest paths.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use ostler_engine::PathStats;
+
+use crate::reports::paths::{rate, sum};
 
 /// Limit on the number of busiest paths, and separately on the number of slowest paths.
 const MAX_PATHS: usize = 100;
@@ -29,35 +30,8 @@ pub fn path(all: impl IntoIterator<Item = PathStats>) -> String {
     out
 }
 
-/// Merges the statistics of equal paths. The result is sorted by path.
-pub(crate) fn sum(all: impl IntoIterator<Item = PathStats>) -> Vec<PathStats> {
-    let mut sums: BTreeMap<String, PathStats> = BTreeMap::new();
-    for facts in all {
-        match sums.get_mut(&facts.path) {
-            Some(sum) => add(sum, &facts),
-            None => drop(sums.insert(facts.path.clone(), facts)),
-        }
-    }
-    sums.into_values().collect()
-}
-
 fn busier(a: &PathStats, b: &PathStats) -> std::cmp::Ordering {
     rate(b).total_cmp(&rate(a)).then_with(|| a.path.cmp(&b.path))
-}
-
-/// Requests per second.
-pub(crate) fn rate(facts: &PathStats) -> f64 {
-    facts.reads_per_s + facts.writes_per_s
-}
-
-fn add(sum: &mut PathStats, more: &PathStats) {
-    let (before, new) = (rate(sum), rate(more));
-    if before + new > 0.0 {
-        sum.latency_avg_ms = (sum.latency_avg_ms * before + more.latency_avg_ms * new) / (before + new);
-    }
-    sum.reads_per_s += more.reads_per_s;
-    sum.writes_per_s += more.writes_per_s;
-    sum.latency_max_ms = sum.latency_max_ms.max(more.latency_max_ms);
 }
 
 #[cfg(test)]

@@ -1,118 +1,14 @@
 //! `srvr`, `stat`, `isro` and `hash`: server-wide status.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
-use ostler_diagnosis::health::note::{self, Kind, Note};
-use ostler_diagnosis::health::{GROWTH_REFUSED, WRITES_REFUSED};
+use ostler_diagnosis::health::note;
 use ostler_diagnosis::survival::MemberReport;
-use ostler_engine::ProposalSizes;
-use ostler_runtime::limits::memory::MemoryUsage;
 use ostler_runtime::stats::Mode;
-use ostler_storage::WriteFailureKind;
-use ostler_types::{ServerId, Zxid};
 
-use super::connections::{ConnectionReport, Detail, write_connection};
-use super::number::{Summary, java_double};
-
-/// The version reported to tools: the compatible ZooKeeper version, then Ostler's. Tools parse the digits before the
-/// first `-` to detect features, and some (go-zookeeper) require a date in exactly this format. ZooKeeper reports its
-/// build time. Ostler's builds are reproducible, so this is the release date.
-pub const VERSION: &str =
-    concat!("3.9.6-ostler-", env!("CARGO_PKG_VERSION"), ", built on 2026-11-20 00:00 UTC");
-
-/// The data reported by `srvr`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ServerReport {
-    /// The server's role.
-    pub mode: Mode,
-    /// Time from a request's arrival to its reply, in milliseconds. Pings are excluded.
-    pub latency_ms: Summary,
-    /// Packets received, four-letter words included.
-    pub received: u64,
-    /// Packets sent, watch events included.
-    pub sent: u64,
-    /// Open connections, including the connection that requested this report.
-    pub connections: u64,
-    /// Requests received and not yet answered.
-    pub outstanding: u64,
-    /// The last applied zxid.
-    pub zxid: Zxid,
-    /// Number of znodes, including `/` and the `/zookeeper` subtree.
-    pub nodes: u64,
-    /// Sizes of the commands that this server has proposed. Shown only on the leader.
-    pub proposal_sizes: Option<ProposalSizes>,
-    /// Shown only by `srvr`, and only in an ensemble.
-    pub member: Option<MemberReport>,
-    /// Current failures and warnings.
-    pub notes: Vec<Note>,
-}
-
-/// A partial failure of a server that is otherwise serving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// Writes are refused: the log cannot grow.
-    Log(WriteFailureKind),
-    /// Writes are refused: the log of another server cannot grow, and there is no quorum without that server.
-    LogElsewhere(ServerId),
-    /// Creates are refused: this server is low on memory.
-    Memory(MemoryUsage),
-    /// Creates are refused: another server is low on memory.
-    MemoryElsewhere(ServerId),
-    /// Snapshots are failing, so the log grows without bound.
-    Snapshots(WriteFailureKind),
-}
-
-impl Trouble {
-    pub(crate) fn note(self) -> Note {
-        match self {
-            Trouble::Log(obstacle) => Note::new(
-                Kind::WritesRefused,
-                format!("{WRITES_REFUSED}: {}", obstacle.at("dataLogDir")),
-                obstacle.remedy(),
-            ),
-            Trouble::LogElsewhere(server) => {
-                let id = server.get();
-                let condition =
-                    format!("{WRITES_REFUSED}: the log of server {id} cannot grow, and the quorum needs it");
-                Note {
-                    caused_by: Some(id),
-                    ..Note::new(Kind::WritesRefused, condition, "free some space there")
-                }
-            }
-            Trouble::Memory(room) => Note::new(
-                Kind::CreatesRefused,
-                format!("{GROWTH_REFUSED}: {room} of memory are in use"),
-                room.remedy(),
-            ),
-            Trouble::MemoryElsewhere(server) => {
-                let id = server.get();
-                let condition = format!("{GROWTH_REFUSED}: server {id} is short of memory");
-                let remedy = "delete znodes, or add memory to that server";
-                Note { caused_by: Some(id), ..Note::new(Kind::CreatesRefused, condition, remedy) }
-            }
-            Trouble::Snapshots(obstacle) => Note::new(
-                Kind::SnapshotsFailing,
-                format!("snapshots are failing: {}", obstacle.at("dataDir")),
-                obstacle.remedy(),
-            ),
-        }
-    }
-}
-
-impl fmt::Display for Trouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.note().fmt(f)
-    }
-}
-
-/// An entry in the history of ZooKeeper's tree digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DigestReport {
-    /// The transaction after which the digest was taken.
-    pub zxid: Zxid,
-    /// The digest; ZooKeeper prints it as a signed number.
-    pub digest: i64,
-}
+use super::connections::{Detail, write_connection};
+use super::number::java_double;
+use crate::reports::{ConnectionReport, DigestReport, ServerReport, VERSION};
 
 /// Formats the response to `srvr`.
 pub fn srvr(server: &ServerReport) -> String {
@@ -183,8 +79,15 @@ fn write_statistics(out: &mut String, server: &ServerReport) {
 pub(super) mod tests {
     use ostler_runtime::limits::memory::LimitSource;
 
+    use ostler_engine::ProposalSizes;
+    use ostler_runtime::limits::memory::MemoryUsage;
+    use ostler_storage::WriteFailureKind;
+    use ostler_types::Zxid;
+
     use super::*;
     use crate::four_letter::connections::tests::{fresh, working};
+    use crate::metrics::Trouble;
+    use crate::reports::Summary;
 
     pub(in crate::four_letter) fn report() -> ServerReport {
         ServerReport {

@@ -1,22 +1,9 @@
 //! `conf` and `dirs`: the effective settings and the data directories.
 
-use std::path::PathBuf;
-
 use ostler_config::ServerConfig;
 use ostler_types::member::PeerAddress;
 
-/// Locations and sizes of the data directories.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DataSizes {
-    /// The directory that holds the snapshots.
-    pub snapshot_dir: PathBuf,
-    /// Total size of the snapshot files.
-    pub snapshot_bytes: u64,
-    /// The directory that holds the log.
-    pub log_dir: PathBuf,
-    /// Total size of the log files.
-    pub log_bytes: u64,
-}
+use crate::reports::DataSizes;
 
 /// Formats the response to `conf`. `ports` are the bound plaintext and TLS ports, which the operating system may have
 /// chosen. `membership` is the data of `/zookeeper/config`, appended on a member of an ensemble.

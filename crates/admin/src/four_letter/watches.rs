@@ -5,17 +5,7 @@ use std::fmt::{Display, Write};
 use ostler_types::SessionId;
 use ostler_types::text::OneLine;
 
-/// The data reported by `wchs`. ZooKeeper counts data watches (set by `getData` and `exists`) and persistent watches,
-/// but not child watches.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WatchTotals {
-    /// Number of connections with at least one watch.
-    pub connections: u64,
-    /// Number of watched paths.
-    pub paths: u64,
-    /// Number of (connection, path) pairs.
-    pub watches: u64,
-}
+use crate::reports::WatchTotals;
 
 /// Formats the response to `wchs`.
 pub fn wchs(totals: WatchTotals) -> String {

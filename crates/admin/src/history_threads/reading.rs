@@ -7,9 +7,9 @@ use ostler_platform::clock;
 use ostler_types::ServerId;
 use ostler_types::time::MonoTime;
 
-use crate::four_letter::Trouble;
+use crate::health::notes::{full_disk, low_memory};
 use crate::http::Context;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Trouble};
 
 pub(super) fn read(context: &Context) -> Reading {
     let server = &context.server;
@@ -71,7 +71,7 @@ fn alarms(metrics: &Metrics) -> Vec<Alarm> {
         Some((kind, trouble.note()))
     };
     let warnings =
-        [(AlarmKind::MemoryLow, metrics.low_memory()), (AlarmKind::DiskFilling, metrics.full_disk())];
+        [(AlarmKind::MemoryLow, low_memory(metrics)), (AlarmKind::DiskFilling, full_disk(metrics))];
     let warnings = warnings.into_iter().filter_map(|(kind, note)| Some((kind, note?)));
     let alarm = |(kind, note): (AlarmKind, Note)| Alarm { kind, text: note.condition, remedy: note.remedy };
     let backups = metrics.backups().and_then(|backups| backups.failure()).map(|text| Alarm {

@@ -11,33 +11,32 @@
 //! counterpart in Ostler (request processors, JVM, caches) are omitted rather than reported as a constant 0.
 
 #[cfg(test)]
-mod agents;
+mod agent_tests;
 mod backups;
 mod counter_sample;
 mod ensemble;
-mod feature_levels;
 mod latest;
 mod load;
-mod notes;
 mod outlook;
 mod process;
 pub mod prometheus;
 mod quota_sums;
 mod service;
 mod slowdown;
-mod survival;
 mod table;
 mod traffic;
+mod trouble;
 
 pub(crate) use counter_sample::{CounterSample, Rates};
-pub(crate) use notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
-pub(crate) use slowdown::Stage;
+pub(crate) use slowdown::{Stage, zone_warning};
 pub use table::{Metrics, Sources};
+pub use trouble::Trouble;
 
 pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Total, Value};
 
 #[cfg(test)]
 pub(crate) mod tests {
+    pub(crate) use super::table::tests::idle_metrics;
     use super::*;
 
     /// A row of every kind.

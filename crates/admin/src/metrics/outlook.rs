@@ -23,10 +23,6 @@ impl Outlook {
     fn by_kind(&self) -> impl Iterator<Item = &[Limit]> {
         self.limits.chunk_by(|one, other| one.kind == other.kind)
     }
-
-    pub(super) fn notes(&self) -> Vec<Note> {
-        self.configuration.iter().cloned().chain(self.by_kind().map(|limits| limits[0].kind.note())).collect()
-    }
 }
 
 impl Metrics {
@@ -45,6 +41,16 @@ impl Metrics {
     /// Returns the previous notes.
     pub(crate) fn set_configuration_notes(&self, notes: Vec<Note>) -> Vec<Note> {
         std::mem::replace(&mut self.outlook.lock().configuration, notes)
+    }
+
+    pub(crate) fn outlook_notes(&self) -> Vec<Note> {
+        let outlook = self.outlook.lock();
+        outlook
+            .configuration
+            .iter()
+            .cloned()
+            .chain(outlook.by_kind().map(|limits| limits[0].kind.note()))
+            .collect()
     }
 
     /// Returns the end of `srvr`.

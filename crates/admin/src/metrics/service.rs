@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use ostler_diagnosis::events::Slowdown;
-use ostler_diagnosis::health::DRAINED;
-use ostler_diagnosis::health::note::{Kind, Note};
 use ostler_diagnosis::health::reason::Reason;
-use ostler_engine::{Presence, ServiceView};
+use ostler_engine::ServiceView;
 use ostler_platform::clock;
 use ostler_runtime::stats::{Metric, Mode, Number, Value};
 use ostler_types::time::Millis;
 
-use super::Metrics;
-use super::slowdown::{Assessment, Stage, Stall, zone_warning};
-use crate::four_letter::Trouble;
+use super::slowdown::{Assessment, Stage, Stall};
+use super::{Metrics, Trouble};
 
 impl Metrics {
     pub(crate) fn service(&self) -> Arc<ServiceView> {
@@ -61,26 +58,6 @@ impl Metrics {
     /// Whether this server sends its clients to other servers for maintenance.
     pub(crate) fn is_drained(&self) -> bool {
         self.sources.lease.is_drained()
-    }
-
-    pub(super) fn placement_notes(&self) -> Vec<Note> {
-        let view = self.service();
-        let drained = view.member(view.own).filter(|own| own.report.is_drained).map(|own| {
-            let effect = if self.is_drained() {
-                "accepts no clients"
-            } else {
-                "accepts clients only because no other does"
-            };
-            let remedy = format!("run `ostler undrain {}` after the maintenance", own.server);
-            Note::new(Kind::Drained, format!("{DRAINED} and {effect}"), remedy)
-        });
-        let is_unwilling = view.voters().count() > 1
-            && view.voters().all(|voter| voter.presence == Presence::Reporting && voter.report.priority == 0);
-        let unwilling = is_unwilling.then(|| {
-            let condition = "every voter has ostler.leaderPriority=0, so the leader cannot be moved";
-            Note::new(Kind::Placement, condition, "raise it on those that should lead")
-        });
-        drained.into_iter().chain(unwilling).chain(zone_warning(&view)).collect()
     }
 
     pub(super) fn service_rows(&self) -> Vec<Metric> {

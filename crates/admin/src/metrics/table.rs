@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use super::latest::Latest;
 use super::process::{self, file_descriptors};
 use super::quota_sums::QuotaSums;
-use crate::four_letter::{ServerReport, Summary, VERSION};
+use crate::reports::{ServerReport, Summary, VERSION};
 use crate::state_reader::{StateReader, StateSummary};
 
 /// The counters and state from which the metrics are read.
@@ -72,7 +72,7 @@ pub struct Sources {
 /// All metrics of the server, readable at any time from any thread. Reading does not wait for replies from other
 /// threads, nor for the end of a long command.
 pub struct Metrics {
-    pub(super) sources: Sources,
+    pub(crate) sources: Sources,
     /// The server's start time, on the monotonic clock and in Unix time.
     started: MonoTime,
     pub(super) started_unix_ms: i64,
@@ -157,7 +157,7 @@ impl Metrics {
     }
 
     /// Whether the membership has other servers, or the server was started as a member of an ensemble.
-    pub(super) fn in_ensemble(&self) -> bool {
+    pub(crate) fn in_ensemble(&self) -> bool {
         let status = self.sources.status.lock();
         self.sources.in_ensemble || status.membership.voters.len() + status.membership.learners.len() > 1
     }
@@ -182,15 +182,6 @@ impl Metrics {
             (false, true) => Mode::Follower,
             (false, false) => Mode::Observer,
         })
-    }
-
-    /// Returns the data for `srvr`.
-    pub fn server(&self) -> ServerReport {
-        ServerReport {
-            member: self.member_report(),
-            notes: self.notes(),
-            ..self.server_with(&self.sources.state.summary())
-        }
     }
 
     /// Returns the process metrics, which are not part of [`table`](Self::table) or `mntr`.
@@ -610,7 +601,7 @@ impl Metrics {
         sums.chain([errors])
     }
 
-    fn server_with(&self, state: &StateSummary) -> ServerReport {
+    pub(crate) fn server_with(&self, state: &StateSummary) -> ServerReport {
         let latency = self.latency();
         let mode = self.mode().unwrap_or(Mode::Standalone);
         let proposals = self.sources.status.lock().proposals;
@@ -664,7 +655,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Returns the metrics of a server that has had no activity.
-    pub(in crate::metrics) fn idle_metrics() -> Metrics {
+    pub(crate) fn idle_metrics() -> Metrics {
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
         let sources = Sources {
             state: StateReader::new(Arc::default()),

@@ -16,8 +16,8 @@ use ostler_runtime::limits::memory::{NoMemory, Permit};
 use ostler_runtime::messages::WorkerHandle;
 use ostler_types::SessionId;
 
-use crate::four_letter::WatchTotals;
 use crate::handle::{QUERY_TIMEOUT, ServerHandle};
+use crate::reports::WatchTotals;
 
 pub(crate) use by_path::{by_path, sessions_by_path};
 pub(crate) use by_session::by_session;

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 
+use ostler_admin::four_letter::Reporter;
 use ostler_admin::handle::{ServerHandle, TRACE_MASK};
 use ostler_admin::http::Context;
 use ostler_admin::http::api::Policy;
 use ostler_admin::metrics::{Metrics, Sources};
-use ostler_admin::reports::Reporter;
 use ostler_admin::state_reader::StateReader;
 use ostler_config::ServerConfig;
 use ostler_datadir::lost_data;

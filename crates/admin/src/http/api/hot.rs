@@ -14,9 +14,9 @@ use super::history::rounded;
 use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::subtree_sizes::Sizes;
 use super::{ApiResponse, Call, Result};
-use crate::four_letter::paths::{rate, sum};
 use crate::handle::last_operation;
 use crate::http::Context;
+use crate::reports::paths::{rate, sum};
 
 /// Number of entries per list that each server reports. It exceeds the number shown because the lists are merged.
 const REPORTED: usize = 500;

@@ -11,8 +11,9 @@ use ostler_types::{ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::history::rounded;
+use crate::health::notes::server_report;
+use crate::health::unavailability::{Unavailability, isolation};
 use crate::http::Context;
-use crate::unavailability::{Unavailability, isolation};
 
 /// The [progress](MemberStatus::progress) of a peer from which the leader has no recent message.
 const INACTIVE: &str = "it is unreachable";
@@ -63,7 +64,7 @@ impl MemberStatus {
     pub(super) fn own(context: &Context) -> MemberStatus {
         let metrics = &context.server.metrics;
         let (status, rates) = (metrics.status(), context.api.sampler.rates());
-        let (report, mode) = (metrics.server(), metrics.mode());
+        let (report, mode) = (server_report(metrics), metrics.mode());
         let room = context.server.resources.memory().usage();
         let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
         MemberStatus {

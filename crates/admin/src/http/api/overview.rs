@@ -17,10 +17,10 @@ use super::history::rounded;
 use super::member_status::MemberStatus;
 use super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::{ApiResponse, Call, Caller, Result};
+use crate::health::notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
+use crate::health::quorum_contact::MissingVoters;
+use crate::health::unavailability::REMOVED;
 use crate::http::Context;
-use crate::metrics::{MIN_LOST_SESSIONS, RECENT_MINUTES};
-use crate::quorum_contact::MissingVoters;
-use crate::unavailability::REMOVED;
 
 const HOUR_MS: i64 = 3_600_000;
 /// The error of a member whose query timed out.

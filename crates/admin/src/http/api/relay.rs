@@ -15,9 +15,9 @@ use serde_json::json;
 use super::peer_query::{PeerQuery, query_all, query_within};
 use super::{ApiError, ApiResponse, Call, JSON, preflight};
 use crate::demand::{TEXT_COPIES, refusal};
+use crate::four_letter::Reporter;
 use crate::http::response::plain;
 use crate::http::{Context, Request, Response, Routes, reply};
-use crate::reports::Reporter;
 
 /// Longest response to a word. As JSON it must fit into the reply to a peer's query.
 const MAX_BYTES: usize = ostler_peers::MAX_ANSWER_BYTES / 2;

@@ -9,10 +9,8 @@ use serde::Serialize;
 
 use super::reply::write_map;
 use super::streamed::Parts;
-use crate::four_letter::{
-    ConnectionReport, DumpReport, LastOperation, SessionDeadline, Sessions, WatchTotals,
-};
 use crate::handle::ServerHandle;
+use crate::reports::{ConnectionReport, DumpReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
 use crate::watch_scan::{self, Workers};
 
 /// Summary of one connection.

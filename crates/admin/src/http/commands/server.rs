@@ -9,8 +9,10 @@ use serde_json::{Value, json};
 
 use super::clients::{Connections, Detail};
 use super::reply::Ordered;
-use crate::four_letter::{self, DigestReport, Environment, Memory, ServerReport, VERSION};
+use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
+use crate::health::notes::server_report;
+use crate::reports::{DigestReport, ServerReport, VERSION};
 
 #[derive(Serialize)]
 pub(super) struct Configuration {
@@ -157,7 +159,7 @@ impl Sizes {
 }
 
 pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
-    let report = server.metrics.server();
+    let report = server_report(&server.metrics);
     ServerStats {
         version: VERSION,
         read_only: report.mode == Mode::ReadOnly,

@@ -11,11 +11,13 @@ use ostler_engine::{ApiRequest, AuditResult, FrontendId, Modes, peer_id};
 use ostler_platform::side_task;
 use ostler_runtime::messages::{AdminRequest, FourLetterRequest, WorkerMessage};
 
+use super::text_stream::TextStream;
+use super::{Environment, Memory};
 use crate::demand::{Demand, refusal};
-use crate::four_letter::{self, Environment, Memory};
+use crate::four_letter;
 use crate::handle::{DumpError, ServerHandle};
-use crate::text_stream::TextStream;
-use crate::unavailability::Unavailability;
+use crate::health::notes::{lines_notice, server_report};
+use crate::health::unavailability::Unavailability;
 use crate::watch_scan::{self, Workers};
 
 #[derive(Clone)]
@@ -160,7 +162,7 @@ impl Reporter {
         let trouble = metrics.trouble().map(|trouble| trouble.note().reason());
         trouble
             .into_iter()
-            .chain(metrics.lines_notice())
+            .chain(lines_notice(metrics))
             .filter(|other| *other != reason)
             .fold(reason.to_string(), |all, note| format!("{all}. Also, {note}"))
     }
@@ -198,8 +200,10 @@ impl Reporter {
             Word::Path => four_letter::path(server.query_workers(WorkerMessage::Paths).into_iter().flatten()),
             Word::Ruok => four_letter::IMOK.to_owned(),
             Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
-            Word::Srvr => four_letter::srvr(&server.metrics.server()) + &server.metrics.limit_lines(is_admin),
-            Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
+            Word::Srvr => {
+                four_letter::srvr(&server_report(&server.metrics)) + &server.metrics.limit_lines(is_admin)
+            }
+            Word::Stat => four_letter::stat(&server_report(&server.metrics), &server.connections()),
             Word::Wcha => {
                 write_groups(stream, watch_scan::by_path(Workers::of(server), Modes::ALL), four_letter::wcha)
             }

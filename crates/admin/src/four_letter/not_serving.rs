@@ -16,7 +16,8 @@ use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::Keys;
 use ostler_runtime::tls_stream::{ReadOutcome, TlsStream};
 
-use crate::four_letter::{self, Environment, Memory};
+use super::{Environment, Memory};
+use crate::four_letter;
 
 /// Interval for polling the listeners and connections.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

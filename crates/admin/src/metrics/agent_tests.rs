@@ -8,7 +8,9 @@ use ostler_types::NodeId;
 
 use super::Metrics;
 use super::table::tests::idle_metrics;
-use crate::four_letter::{self, ConnectionReport};
+use crate::four_letter;
+use crate::health::notes::server_report;
+use crate::reports::ConnectionReport;
 
 /// Returns the metrics of a leader with two followers.
 fn leader_metrics() -> Metrics {
@@ -118,7 +120,8 @@ fn datadog_finds_its_metrics() {
         metrics.sources.frontends[0].received.set(7);
         metrics.sources.frontends[0].connections.set(2);
         for connections in [vec![], vec![connection; 2]] {
-            let (figures, found) = datadog(&four_letter::stat(&metrics.server(), &connections)).unwrap();
+            let (figures, found) =
+                datadog(&four_letter::stat(&server_report(&metrics), &connections)).unwrap();
             assert_eq!((&figures[..7], &*found), (&[0.0, 0.0, 0.0, 7.0, 0.0, 2.0, 0.0][..], mode));
             assert!(figures[7] > 0.0, "znodes");
         }

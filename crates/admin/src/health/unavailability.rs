@@ -4,9 +4,9 @@ use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::CoreStatus;
 use ostler_platform::tls::Audience;
 
-use crate::four_letter::Trouble;
+use super::quorum_contact::MissingVoters;
 use crate::handle::ServerHandle;
-use crate::quorum_contact::MissingVoters;
+use crate::metrics::Trouble;
 
 pub(crate) const REMOVED: &str = "it has been removed from the ensemble";
 

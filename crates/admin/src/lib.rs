@@ -1,5 +1,6 @@
 //! The administrative interfaces of a server: HTTP, four-letter words and metrics.
 
+mod credentials;
 mod demand;
 pub mod four_letter;
 pub mod handle;
@@ -7,6 +8,8 @@ mod health;
 pub mod history_threads;
 pub mod http;
 pub mod metrics;
+pub mod next_start;
+mod peer_query;
 mod placement;
 pub mod reports;
 pub mod state_reader;

@@ -11,19 +11,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::handle::ServerHandle;
+use crate::peer_query::{PeerQuery, PlacementRequest};
 
 /// The server that executes a request waits this long for its core, and again for its disk.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A query between servers. The names are part of the wire format.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum PlacementRequest {
-    /// For the leader: transfer leadership to this server, or to the best one.
-    MoveLeader(Option<i64>),
-    SetDrained(bool),
-}
 
 /// A request that has taken effect.
 #[derive(Debug, Deserialize, Serialize)]
@@ -70,9 +62,8 @@ impl ServerHandle {
         let Some(peers) = self.peers().filter(|_| server != self.recorder.server()) else {
             return self.execute(request);
         };
-        // This is `PeerQuery::Placement`.
-        let query = serde_json::json!({ "placement": request }).to_string();
-        let reply = peers.ask(server, query.as_bytes(), PEER_TIMEOUT).wait().map_err(|error| {
+        let query = serde_json::to_vec(&PeerQuery::Placement(request)).expect("queries always serialize");
+        let reply = peers.ask(server, &query, PEER_TIMEOUT).wait().map_err(|error| {
             let message = format!("Server {server} did not confirm the request: {error}.");
             refusal(message, "Check that it is running. `ostler leader` shows the current state.")
         })?;

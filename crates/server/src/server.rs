@@ -482,9 +482,9 @@ impl Server {
             reporter.server.metrics.backups(),
         )?;
         let handle = context.server.clone();
-        let (checks, check_requests) = channel();
+        let (next_start, (checks, check_requests)) = (context.next_start.clone(), channel());
         // Detached, so that a stop waits neither for files nor for peers.
-        drop(side_task::spawn("files", move || api::preflight::run(&context, &check_requests))?);
+        drop(side_task::spawn("files", move || next_start.run(&check_requests))?);
         let (questions, dumper, (dumps, dump_requests)) = (workers.questions, reporter.clone(), channel());
         self.side.push(side_task::spawn("report", move || {
             // This keeps the context, which the peer links hold weakly.

@@ -1,13 +1,18 @@
 //! State shared by the HTTP handlers.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use ostler_engine::AuthSettings;
+use hyper::HeaderMap;
+use ostler_engine::{AuthSettings, peer_id};
+use ostler_types::AuthId;
 use tokio::sync::Semaphore;
 
 use super::api::{Api, Policy};
-use super::{Authenticator, LoginThrottle};
+use super::{Client, forwarded};
+use crate::credentials::Credentials;
 use crate::handle::ServerHandle;
+use crate::next_start::NextStart;
 
 /// Maximum number of blocking queries that run concurrently. Further queries wait.
 pub(super) const MAX_BLOCKING_QUERIES: usize = 8;
@@ -21,8 +26,9 @@ pub type ContextSlot = Arc<OnceLock<Arc<Context>>>;
 /// A handle to the running server, with the caches and access control of the HTTP interface.
 pub struct Context {
     pub server: Arc<ServerHandle>,
+    pub next_start: Arc<NextStart>,
     pub(crate) api: Api,
-    pub(super) authenticator: Authenticator,
+    pub(super) credentials: Arc<Credentials>,
     pub(super) policy: Policy,
     query_permits: Arc<Semaphore>,
     scrape_permit: Arc<Semaphore>,
@@ -31,20 +37,32 @@ pub struct Context {
 
 impl Context {
     pub fn new(server: Arc<ServerHandle>, settings: AuthSettings, policy: Policy) -> Context {
-        let (is_behind_proxy, audit) = (server.config.auth.is_behind_proxy, server.audit.clone());
+        let credentials = Arc::new(Credentials::new(settings, server.audit.clone()));
         Context {
+            next_start: Arc::new(NextStart::new(server.clone(), credentials.clone())),
             server,
             api: Api::default(),
-            authenticator: Authenticator {
-                settings: Arc::new(settings).into(),
-                is_behind_proxy,
-                login_throttle: LoginThrottle::new(audit),
-            },
+            credentials,
             policy,
             query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
             scrape_permit: Arc::new(Semaphore::new(1)),
             stream_permits: Arc::new(Semaphore::new(MAX_STREAMS)),
         }
+    }
+
+    pub(super) fn client_address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {
+        forwarded::client_address(headers, client, self.server.config.auth.is_behind_proxy)
+    }
+
+    /// Returns `identities` with the client's address, which the audit log records even if it is no identity.
+    pub(super) fn for_audit(
+        &self,
+        identities: &[AuthId],
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Vec<AuthId> {
+        let others = identities.iter().filter(|id| id.scheme != "ip").cloned();
+        std::iter::once(peer_id(self.client_address(headers, client))).chain(others).collect()
     }
 
     /// Runs `query` on the blocking thread pool, so that it does not stall the HTTP thread.

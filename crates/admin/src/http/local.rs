@@ -67,7 +67,7 @@ impl LocalSocket {
             "addresses": addresses,
             "path": socket.path.to_string_lossy(),
             "is_tls_only": context.server.client_port.is_none(),
-            "required_schemes": context.authenticator.settings().required,
+            "required_schemes": context.credentials.settings().required,
         })
         .to_string();
         let routes = local_routes(ContextSlot::new(context.clone().into()), description);

@@ -14,17 +14,16 @@
 
 mod activity;
 pub mod api;
-mod authenticator;
 mod body_budget;
 mod commands;
 mod connection;
 mod connection_slots;
 mod console;
 mod context;
+mod forwarded;
 mod health;
 mod https;
 mod local;
-mod login_throttle;
 mod metrics;
 mod request;
 mod response;
@@ -34,21 +33,18 @@ mod session_api;
 
 use std::time::Duration;
 
-use authenticator::Authenticator;
+use ostler_config::AdminConfig;
+use ostler_platform::startup::StartupStatus;
+
 pub use context::{Context, ContextSlot};
 pub use https::Https;
 pub use local::{LocalSocket, local_routes};
-use login_throttle::LoginThrottle;
-pub(crate) use login_throttle::evict_oldest;
 pub use request::{Client, Request};
 pub(crate) use response::{Response, reply};
 pub use routes::Routes;
 pub(crate) use routes::starting;
 pub use server::{HttpServer, Limits};
 pub use session_api::SessionApi;
-
-use ostler_config::AdminConfig;
-use ostler_platform::startup::StartupStatus;
 
 /// Maximum concurrent connections to the admin port. A browser opens six.
 pub const ADMIN_CONNECTIONS: usize = 64;

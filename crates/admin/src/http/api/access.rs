@@ -77,7 +77,7 @@ pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<
     {
         let user = if need == Need::Super { "the super user" } else { "an administrator" };
         let reason = format!("over HTTP: {} needs {user}", request.path());
-        let address = context.authenticator.address(&call.parts.headers, &call.client);
+        let address = context.client_address(&call.parts.headers, &call.client);
         audit.record(AuditEntry::sessionless_login(address, reason));
     }
     Err(denial.error(&caller, context))
@@ -187,7 +187,7 @@ impl Denial {
                  the ostler command.",
             ),
             Denial::WrongScheme => {
-                let schemes = context.authenticator.settings().required.join(" or ");
+                let schemes = context.credentials.settings().required.join(" or ");
                 caller
                     .refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
             }

@@ -45,6 +45,6 @@ pub(super) fn record(
     let result = outcome
         .as_ref()
         .map_or_else(|error| AuditResult::Failure(error.code.into()), |_| AuditResult::Success);
-    let identities = context.authenticator.for_audit(&caller.identities, &call.parts.headers, &call.client);
+    let identities = context.for_audit(&caller.identities, &call.parts.headers, &call.client);
     context.server.audit_action((operation(resource, &call.parts.method), target), identities.into(), result);
 }

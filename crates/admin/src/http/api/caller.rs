@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{Denial, Need};
 use super::error::{ApiError, Result};
-use super::logins::{Login, Logins};
 use super::relay::Ports;
 use super::{ApiResponse, Call, cross_site};
+use crate::credentials::Login;
 use crate::http::{Client, Context};
 
 /// Number of ACLs scanned per acquisition of the state lock.
@@ -54,7 +54,7 @@ impl Caller {
     /// cannot test passwords.
     pub(super) fn with_login(mut self, call: &Call, context: &Context) -> Result<Caller> {
         if context.policy.check_connection(&self.client).is_ok()
-            && let Some(login) = login_of(call, &context.api.logins, context)?
+            && let Some(login) = login_of(call, context)?
         {
             self.add(login);
         }
@@ -77,7 +77,7 @@ impl Caller {
     }
 
     pub(super) fn check(&self, need: Need, context: &Context) -> Result<(), Denial> {
-        context.policy.check(need, self, &context.authenticator.settings())
+        context.policy.check(need, self, &context.credentials.settings())
     }
 
     /// Returns an access error: 401 if a login may help, otherwise 403.
@@ -90,7 +90,7 @@ impl Caller {
 }
 
 /// Returns the login given by the request's `Authorization` header or cookie.
-fn login_of(call: &Call, logins: &Logins, context: &Context) -> Result<Option<Login>> {
+fn login_of(call: &Call, context: &Context) -> Result<Option<Login>> {
     if let Some(header) = call.parts.headers.get(AUTHORIZATION) {
         let expected = || {
             ApiError::bad_request("Authorization: expected `digest USER:PASSWORD` or `sasl USER:PASSWORD`")
@@ -107,7 +107,7 @@ fn login_of(call: &Call, logins: &Logins, context: &Context) -> Result<Option<Lo
         };
         return log_in(credentials, schemes, call, context).map(Some);
     }
-    Ok(token_of(call).and_then(|token| logins.find(&token, Instant::now())))
+    Ok(token_of(call).and_then(|token| context.credentials.logins.find(&token, Instant::now())))
 }
 
 /// The schemes against which a password is checked.
@@ -120,19 +120,17 @@ struct Schemes {
 
 /// Checks `USER:PASSWORD`.
 fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) -> Result<Login> {
-    let (authenticator, now) = (&context.authenticator, Instant::now());
-    let address = authenticator.address(&call.parts.headers, &call.client);
-    if let Some(seconds) = authenticator.login_throttle.seconds_to_wait(address, now) {
+    let (users, now) = (&context.credentials, Instant::now());
+    let address = context.client_address(&call.parts.headers, &call.client);
+    if let Some(seconds) = users.throttle.seconds_to_wait(address, now) {
         let message = "Too many failed logins from this address.";
         let remedy = format!("Wait {seconds} s, then try again.");
         let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message, remedy);
         return Err(error.retry_after(seconds));
     }
-    let sasl = schemes.sasl.then(|| authenticator.log_in(credentials)).flatten();
-    let digest = schemes
-        .digest
-        .then(|| authenticator.settings().authenticate("digest", credentials, address))
-        .flatten();
+    let sasl = schemes.sasl.then(|| users.log_in(credentials)).flatten();
+    let digest =
+        schemes.digest.then(|| users.settings().authenticate("digest", credentials, address)).flatten();
     if sasl.is_none() && digest.is_none() {
         let message = "This type of password login is disabled (DigestAuthenticationProvider.enabled, \
              ostler.jaasFile).";
@@ -143,12 +141,12 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
         Ok(login) => {
             // Only a known user resets the failure count: a login as a new user always succeeds.
             if login.is_known {
-                authenticator.login_throttle.succeeded(address);
+                users.throttle.succeeded(address);
             }
             Ok(login)
         }
         Err(reason) => {
-            authenticator.login_throttle.failed(address, now, reason);
+            users.throttle.failed(address, now, reason);
             let message = "Login failed: wrong password or unknown user.";
             let remedy = "Check the user name and password.";
             Err(ApiError::new(StatusCode::UNAUTHORIZED, "login_failed", message, remedy))
@@ -214,7 +212,7 @@ fn digest_match(identities: &[AuthId], context: &Context) -> Result<DigestMatch>
             digest_match
         }
     };
-    let named = context.authenticator.settings().named_digests();
+    let named = context.credentials.settings().named_digests();
     let mut digest_match = named.iter().fold(DigestMatch::New, |digest_match, id| compare(digest_match, id));
     let mut cursor = Some(0);
     while let Some(from) = cursor
@@ -302,7 +300,7 @@ impl Caller {
 
 /// Returns the login schemes that this server supports.
 fn schemes(context: &Context) -> Vec<&'static str> {
-    let AuthSettings { digest_enabled, sasl, .. } = &*context.authenticator.settings();
+    let AuthSettings { digest_enabled, sasl, .. } = &*context.credentials.settings();
     let has_passwords = sasl.as_ref().is_some_and(|sasl| !sasl.mechanism.may_wait());
     [("digest", *digest_enabled), ("sasl", has_passwords)]
         .into_iter()
@@ -322,20 +320,20 @@ struct Credentials {
 }
 
 pub(super) fn login(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
-    let (logins, mut caller) = (&context.api.logins, Caller::anonymous(call, context));
+    let (logins, mut caller) = (&context.credentials.logins, Caller::anonymous(call, context));
     context.policy.check_connection(&call.client).map_err(|denial| denial.error(&caller, context))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: expected a name without a colon"));
     }
-    let (schemes, settings) = (Schemes { digest: true, sasl: true }, context.authenticator.settings());
+    let (schemes, settings) = (Schemes { digest: true, sasl: true }, context.credentials.settings());
     let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, context)?;
     if let Some(old) = token_of(call) {
         logins.end(&old);
     }
     let token = logins.begin(login.clone(), Instant::now());
     // A reload ends all logins, also one that it has overtaken.
-    if !std::sync::Arc::ptr_eq(&settings, &context.authenticator.settings()) {
+    if !std::sync::Arc::ptr_eq(&settings, &context.credentials.settings()) {
         logins.end(&token);
     }
     caller.add(login);
@@ -344,7 +342,7 @@ pub(super) fn login(call: &Call, _: &Caller, context: &Context) -> Result<ApiRes
 
 pub(super) fn logout(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     if let Some(token) = token_of(call) {
-        context.api.logins.end(&token);
+        context.credentials.logins.end(&token);
     }
     let caller = Caller::anonymous(call, context);
     Ok(ApiResponse::json(&caller.describe(context))?.with_cookie(cookie(call, "", "; Max-Age=0")))

@@ -1,6 +1,6 @@
 //! `connections`: the connected clients of every server, and closing the connection of one.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use ostler_engine::ConnectedClients;
@@ -12,21 +12,11 @@ use serde_json::json;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
-use super::peer_query::{PeerQuery, Replies, query_all, query_each};
 use super::{ApiResponse, Call, sessions};
 use crate::http::Context;
+use crate::peer_query::{Disconnect, PeerQuery, Replies, query_all, query_each};
 
 const CONNECTIONS: &str = "/zookeeper/ostler/connections";
-
-/// A request to close a connection. The session's server executes it in the caller's name, for its audit log.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(super) struct Disconnect {
-    session: i64,
-    is_keeper: bool,
-    caller: IpAddr,
-    /// The caller's identities: scheme and id, without password hashes.
-    identities: Vec<(String, String)>,
-}
 
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -45,7 +35,7 @@ pub(super) fn own(context: &Context) -> Result<ConnectedClients> {
 
 pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    let Replies { answers, no_answer } = query_all(context, &PeerQuery::Connections, own(context)?);
+    let Replies { answers, no_answer } = query_all(&context.server, &PeerQuery::Connections, own(context)?);
     ApiResponse::json(&json!({ "servers": answers, "no_answer": no_answer }))
 }
 
@@ -67,7 +57,8 @@ pub(super) fn close(call: &Call, caller: &Caller, context: &Context) -> Result<A
         None => Outcome::NotConnected,
         Some(owner) if owner == context.server.recorder.server() => disconnect.execute(context),
         Some(owner) => {
-            let (_, reply) = query_each(context, &[owner], &PeerQuery::Disconnect(disconnect)).remove(0);
+            let (_, reply) =
+                query_each(&context.server, &[owner], &PeerQuery::Disconnect(disconnect)).remove(0);
             reply.unwrap_or_else(|failure| Outcome::Failed(failure.to_string()))
         }
     };

@@ -10,10 +10,10 @@ use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::journal::synchronize;
 use super::losses::DAY_MS;
-use super::peer_query::NoAnswer;
 use super::query::Query;
 use super::{ApiResponse, Call};
 use crate::http::Context;
+use crate::peer_query::NoAnswer;
 
 /// All events, newest first.
 pub(super) struct Timeline {

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::journal::synchronize;
-use super::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use super::{ApiResponse, Call, Result};
 use crate::http::Context;
 use crate::metrics::{CounterSample, Rates};
+use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
 
 /// Interval between points. Their times are multiples of it on all servers.
 const EVERY_MS: i64 = 2_000;
@@ -161,9 +161,9 @@ impl Histories {
         let until_ms = aligned(clock::wall_ms() - SAMPLED_MS);
         let mut no_answer = synchronize(context);
         let (mut samples, peers, older) =
-            (samples(context), others(context), context.api.journal.older_peers());
+            (samples(context), others(&context.server), context.api.journal.older_peers());
         let older: Vec<_> = peers.iter().copied().filter(|peer| older.contains(&peer.get())).collect();
-        for (server, reply) in query_each::<History>(context, &older, &PeerQuery::History) {
+        for (server, reply) in query_each::<History>(&context.server, &older, &PeerQuery::History) {
             let Ok(history) = reply else { continue };
             samples.extend(history.samples().map(|sample| ((server, sample.at_ms), sample)));
             no_answer.retain(|silent| silent.server != server);

@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::history::rounded;
-use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::subtree_sizes::Sizes;
 use super::{ApiResponse, Call, Result};
 use crate::handle::last_operation;
 use crate::http::Context;
+use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use crate::reports::paths::{rate, sum};
 
 /// Number of entries per list that each server reports. It exceeds the number shown because the lists are merged.
@@ -163,7 +163,8 @@ pub(super) struct EnsembleLoad {
 
 impl EnsembleLoad {
     fn gather(context: &Context) -> EnsembleLoad {
-        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Hot, ServerLoad::gather(context));
+        let Replies { answers, no_answer } =
+            query_all(&context.server, &PeerQuery::Hot, ServerLoad::gather(context));
         let (mut paths, mut clients, mut watched) = (Vec::new(), Vec::new(), Vec::new());
         for answer in answers {
             paths.extend(answer.paths);

@@ -8,8 +8,9 @@ use ostler_platform::clock;
 use parking_lot::Mutex;
 
 use self::exchange::Exchange;
-pub(super) use self::exchange::{Cursor, answer, synchronize};
 use self::lost_sessions::Recorded;
+
+pub(super) use self::exchange::{answer, synchronize};
 pub(crate) use self::lost_sessions::RecoveryWatch;
 pub(super) use self::lost_sessions::opened_sessions;
 

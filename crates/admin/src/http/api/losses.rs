@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::error::{ApiError, Result};
 use super::journal::synchronize;
-use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::{ApiResponse, Call, sessions};
 use crate::http::Context;
+use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 
 /// Default length of the time range.
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
@@ -55,7 +55,7 @@ pub(super) struct EnsembleLosses {
 
 impl EnsembleLosses {
     pub(super) fn gather(context: &Context) -> EnsembleLosses {
-        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Losses, own(context));
+        let Replies { answers, no_answer } = query_all(&context.server, &PeerQuery::Losses, own(context));
         // Afterwards, so that the groups contain all of these losses.
         synchronize(context);
         EnsembleLosses { losses: merge(answers), no_answer }

@@ -26,13 +26,11 @@ mod leader;
 mod limits;
 mod load;
 mod local_session;
-mod logins;
 mod losses;
 mod member_status;
 mod members;
 mod overview;
-mod peer_query;
-pub mod preflight;
+mod peer_answers;
 mod query;
 pub(super) mod relay;
 mod servers;
@@ -53,20 +51,20 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::access::admit;
-pub use self::access::{Need, Policy};
 use self::cache::Cached;
-pub(crate) use self::caller::Caller;
-pub(crate) use self::error::ApiError;
 use self::error::Result;
 use self::history::Sampler;
-use self::logins::Logins;
 use self::query::Query;
-use ostler_peers::Peers;
-
 use crate::demand::Demand;
 use crate::http::context::MAX_BLOCKING_QUERIES;
 use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
+use crate::peer_query;
+
+pub(crate) use self::access::admit;
+pub use self::access::{Need, Policy};
+pub(crate) use self::caller::Caller;
+pub(crate) use self::error::ApiError;
+pub use self::peer_answers::join;
 
 const ROOT: &str = "/api/v1/";
 const JSON: &str = "application/json";
@@ -193,16 +191,6 @@ async fn serve(
     }
 }
 
-/// Connects the API to the peer links, so that this server can query its peers and answer their queries.
-pub fn join(peers: &Arc<Peers>, context: &Arc<Context>) {
-    // This function is called only once.
-    let _ = context.server.peers.set(Arc::downgrade(peers));
-    let context = Arc::downgrade(context);
-    peers.answer_with(Arc::new(move |question: Bytes| {
-        context.upgrade().map(|context| peer_query::answer(&question, &context)).unwrap_or_default()
-    }));
-}
-
 fn body_error(refusal: &Response, limit: usize) -> ApiError {
     match refusal.status() {
         StatusCode::PAYLOAD_TOO_LARGE => ApiError::new(
@@ -232,9 +220,7 @@ pub struct Api {
     followers: Semaphore,
     sampler: Sampler,
     pub(crate) journal: journal::SharedJournal,
-    logins: Logins,
-    /// Locked for a whole check.
-    files: parking_lot::Mutex<Option<preflight::Files>>,
+
     changes: members::Reconfigurations,
     counts: hot::RequestCounts,
     overview: Cached<overview::Overview>,
@@ -259,8 +245,7 @@ impl Default for Api {
             followers: Semaphore::new(tree::change_history::MAX_FOLLOWERS),
             sampler: Sampler::default(),
             journal: journal::SharedJournal::default(),
-            logins: Logins::default(),
-            files: Default::default(),
+
             changes: members::Reconfigurations::default(),
             counts: hot::RequestCounts::default(),
             overview: Cached::fixed(seconds(1)),

@@ -15,12 +15,12 @@ use serde::{Deserialize as _, Serialize};
 
 use super::history::rounded;
 use super::member_status::MemberStatus;
-use super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::{ApiResponse, Call, Caller, Result};
 use crate::health::notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
 use crate::health::quorum_contact::MissingVoters;
 use crate::health::unavailability::REMOVED;
 use crate::http::Context;
+use crate::peer_query::{Failure, PeerQuery, others, query_each};
 
 const HOUR_MS: i64 = 3_600_000;
 /// The error of a member whose query timed out.
@@ -180,7 +180,7 @@ fn configured(context: &Context) -> Vec<ConfiguredMember> {
 impl Overview {
     pub(super) fn gather(context: &Context) -> Overview {
         let (mut answers, mut errors, mut late) = (Vec::new(), BTreeMap::new(), Vec::new());
-        for (id, reply) in query_each(context, &others(context), &PeerQuery::Account) {
+        for (id, reply) in query_each(&context.server, &others(&context.server), &PeerQuery::Account) {
             match reply {
                 Ok(status) => answers.push(status),
                 Err(Failure::Ask(AskError::Late(_))) => late.push(id),

@@ -12,12 +12,12 @@ use ostler_types::ServerId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::peer_query::{PeerQuery, query_all, query_within};
-use super::{ApiError, ApiResponse, Call, JSON, preflight};
+use super::{ApiError, ApiResponse, Call, JSON};
 use crate::demand::{TEXT_COPIES, refusal};
 use crate::four_letter::Reporter;
 use crate::http::response::plain;
 use crate::http::{Context, Request, Response, Routes, reply};
+use crate::peer_query::{PeerQuery, query_all, query_within};
 
 /// Longest response to a word. As JSON it must fit into the reply to a peer's query.
 const MAX_BYTES: usize = ostler_peers::MAX_ANSWER_BYTES / 2;
@@ -66,7 +66,8 @@ fn members(context: &Context) -> Response {
         }
         member
     };
-    let all = query_all(context, &PeerQuery::Ports, Ports::own(context)).answers.into_iter().map(describe);
+    let all =
+        query_all(&context.server, &PeerQuery::Ports, Ports::own(context)).answers.into_iter().map(describe);
     reply(StatusCode::OK, JSON, json!({ "members": Vec::from_iter(all) }).to_string())
 }
 
@@ -77,10 +78,12 @@ fn word(request: &Request, context: &Context) -> Response {
     };
     let response = match server == context.server.recorder.server() {
         true => answer(&word, context),
-        false => query_within(context, &[server], &PeerQuery::Word(word), WORD_TIMEOUT).pop().map_or_else(
-            || Err("no such member".to_owned()),
-            |(_, reply)| reply.map_err(|it| it.to_string())?,
-        ),
+        false => {
+            query_within(&context.server, &[server], &PeerQuery::Word(word), WORD_TIMEOUT).pop().map_or_else(
+                || Err("no such member".to_owned()),
+                |(_, reply)| reply.map_err(|it| it.to_string())?,
+            )
+        }
     };
     match response {
         Ok(text) => reply(StatusCode::OK, JSON, json!(text).to_string()),
@@ -100,7 +103,7 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse, ApiErro
 /// Returns this server's response to a word that has no effect. The whitelist does not apply.
 pub(super) fn answer(word: &str, context: &Context) -> Result<String, String> {
     if word.as_bytes() == ostler_analysis::next_start::WORD {
-        return Ok(preflight::answer(context));
+        return Ok(context.next_start.answer());
     }
     let known = word.as_bytes().try_into().ok().and_then(Word::from_bytes);
     let word = known.filter(|word| word.effect() == Effect::None).ok_or("this word cannot be relayed")?;

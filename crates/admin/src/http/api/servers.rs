@@ -16,10 +16,10 @@ use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::history::rounded;
 use super::overview::{Member, Overview};
-use super::peer_query::{NoAnswer, PeerQuery, query_each};
 use super::{ApiResponse, Call};
 use crate::http::Context;
 use crate::metrics::{self, Metrics, Number};
+use crate::peer_query::{NoAnswer, PeerQuery, query_each};
 use crate::state_reader::StateSummary;
 
 /// A server's description of itself.
@@ -169,13 +169,18 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message, "See /api/v1/members for the members.")
     })?;
     let mut no_answer = Vec::new();
-    let mut details =
-        match query_each(context, &Vec::from_iter(peer(server, context)), &PeerQuery::Details).pop() {
-            None => Some(Details::own(context)),
-            Some((server, reply)) => {
-                reply.map_err(|failure| no_answer.push(NoAnswer { server, error: failure.to_string() })).ok()
-            }
-        };
+    let mut details = match query_each(
+        &context.server,
+        &Vec::from_iter(peer(server, context)),
+        &PeerQuery::Details,
+    )
+    .pop()
+    {
+        None => Some(Details::own(context)),
+        Some((server, reply)) => {
+            reply.map_err(|failure| no_answer.push(NoAnswer { server, error: failure.to_string() })).ok()
+        }
+    };
     if let Some(details) = &mut details {
         details.replication.lag = member.lag();
         if caller.check(Need::Report(Some(Word::Conf)), context).is_err() {

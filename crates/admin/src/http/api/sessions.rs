@@ -22,11 +22,12 @@ use serde_json::json;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
-use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::query::{Query, valid};
 use super::{ApiResponse, Call};
 use crate::demand::RECORD_BYTES;
 use crate::http::Context;
+use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
+
 pub(super) use ensemble::{EnsembleSessions, ServerSessions};
 
 /// Maximum number of ephemeral paths listed for a live session.
@@ -306,7 +307,7 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
     call.query().finish()?;
     let session = parse(id)?;
     let Replies { answers, mut no_answer } =
-        query_all(context, &PeerQuery::Session(session.to_string()), full_record(session, context));
+        query_all(&context.server, &PeerQuery::Session(session.to_string()), full_record(session, context));
     let records: Vec<FullRecord> = answers.into_iter().flatten().collect();
     let (life, circumstances) =
         Life::with_circumstances(session.to_string(), records).ok_or_else(|| no_session(session))?;

@@ -279,7 +279,7 @@ async fn run(
         |context: &Arc<Context>| command.is_always_available || context.server.metrics.mode().is_some();
     let Some(context) = context.filter(is_serving) else { return not_serving(name) };
     let (primary, demand) = (command.names[0], command.demand);
-    let identities = || context.authenticator.for_audit(&identities, &request.parts.headers, &request.client);
+    let identities = || context.for_audit(&identities, &request.parts.headers, &request.client);
     if let Need::Restricted(word) = command.need {
         context.server.audit_word(word, || identities().into());
     }

@@ -10,22 +10,14 @@ use ostler_platform::clock;
 use ostler_types::Term;
 use serde::{Deserialize, Serialize};
 
-use super::super::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each, send};
 use super::lost_sessions;
 use crate::http::Context;
+use crate::peer_query::{Cursor, Failure, NoAnswer, PeerQuery, others, query_each, send};
 
 /// Longest delay of a stop if no peer confirms the announcement.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest further delay once one peer has confirmed. The others can copy the announcement from it.
 const OTHERS_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// A position in the journal of one run of a server.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub(in super::super) struct Cursor {
-    server: i64,
-    run_ms: i64,
-    changes: u64,
-}
 
 /// The reply to [`PeerQuery::Journal`].
 #[derive(Deserialize, Serialize)]
@@ -55,11 +47,11 @@ pub(crate) fn is_current(context: &Context) -> bool {
 
 /// Merges the changes of all peers into the journal, and returns the peers that gave none.
 pub(crate) fn pull(context: &Context) -> Vec<NoAnswer> {
-    let (shared, members) = (&context.api.journal, others(context));
+    let (shared, members) = (&context.api.journal, others(&context.server));
     let (term, asked_ms) = (context.server.metrics.status().term, clock::wall_ms());
     let query = PeerQuery::Journal(shared.exchange.lock().cursors.values().copied().collect());
     let mut outcomes = Vec::new();
-    for (server, reply) in query_each::<Changes>(context, &members, &query) {
+    for (server, reply) in query_each::<Changes>(&context.server, &members, &query) {
         let merge = |Changes { cursor, update }| {
             shared.journal.lock().merge(update);
             cursor
@@ -109,14 +101,14 @@ pub(in super::super) fn answer(cursors: &[Cursor], context: &Context) -> Changes
 
 /// Sends an update to all responsive peers that keep a journal, without waiting for them.
 pub(crate) fn announce(update: Update, context: &Context) -> Vec<Asked> {
-    let mut peers = others(context);
+    let mut peers = others(&context.server);
     {
         let exchange = context.api.journal.exchange.lock();
         peers.retain(|peer| {
             !exchange.silent.contains_key(&peer.get()) && !exchange.older.contains(&peer.get())
         });
     }
-    let asked = send(context, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
+    let asked = send(&context.server, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
     asked.into_iter().map(|(_, asked)| asked).collect()
 }
 

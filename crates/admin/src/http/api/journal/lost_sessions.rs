@@ -12,10 +12,10 @@ use ostler_platform::clock;
 use ostler_tree::Owner;
 use ostler_types::{ServerId, SessionId, Zxid};
 
-use super::super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::super::sessions;
 use super::exchange;
 use crate::http::Context;
+use crate::peer_query::{Failure, PeerQuery, others, query_each};
 
 /// Longest wait for another thread that is adding a large number of losses.
 const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -144,7 +144,8 @@ impl RecoveryWatch {
         }
         let Some(mut opened) = opened_sessions(from_ms, until_ms, context) else { return };
         let query = PeerQuery::Opened { from_ms, until_ms };
-        for (_, reply) in query_each::<Vec<(i64, Client)>>(context, &others(context), &query) {
+        for (_, reply) in query_each::<Vec<(i64, Client)>>(&context.server, &others(&context.server), &query)
+        {
             match reply {
                 Ok(theirs) => opened.extend(theirs),
                 Err(Failure::Stopping | Failure::Ask(AskError::Late(_))) => return,

@@ -8,7 +8,7 @@ use ostler_types::SessionId;
 
 use super::record;
 use crate::http::Context;
-use crate::http::api::peer_query::{NoAnswer, PeerQuery, query_all};
+use crate::peer_query::{NoAnswer, PeerQuery, query_all};
 use crate::state_reader::Stopping;
 
 /// Time after which no further record is fetched from other servers.
@@ -37,7 +37,7 @@ pub(super) fn find(
             break;
         }
         let records =
-            query_all::<Option<Record>>(context, &PeerQuery::Session(session.clone()), None).answers;
+            query_all::<Option<Record>>(&context.server, &PeerQuery::Session(session.clone()), None).answers;
         found.extend(records.into_iter().flatten().find_map(deleted).map(|it| (session.clone(), it)));
     }
     Ok(found)

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::demand::{Demand, RECORD_BYTES};
 use crate::http::Context;
 use crate::http::api::error::Result;
-use crate::http::api::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
+use crate::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
 
 /// Number of sessions visited per lock acquisition.
 const SESSIONS_PER_LOCK: usize = 250;
@@ -107,7 +107,7 @@ impl ServerSessions {
 
 /// Visits the merged entry of each session, and tells whether this server's own entry [`has_deleted`] ephemerals.
 fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) -> Result<Vec<NoAnswer>> {
-    let (mut peers, mut no_answer) = (others(context), Vec::new());
+    let (mut peers, mut no_answer) = (others(&context.server), Vec::new());
     let permit = context.server.permit();
     // The allowance is for sessions that are opened meanwhile, or that this server has missed.
     let bytes = permit.take_up_to(context.server.bytes_of(Demand::AllRecords) + (1 << 20));
@@ -118,7 +118,7 @@ fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) ->
     while let Some(first) = next {
         let mut parts = vec![ServerSessions::gather(first, limit, context)?];
         let (mut earlier, mut failures) = (Vec::new(), Vec::new());
-        let replies = query_each(context, &peers, &PeerQuery::SessionsFrom { first, limit });
+        let replies = query_each(&context.server, &peers, &PeerQuery::SessionsFrom { first, limit });
         for (peer, (server, reply)) in std::mem::take(&mut peers).into_iter().zip(replies) {
             match reply {
                 Ok(part) => {
@@ -131,7 +131,7 @@ fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) ->
         }
         let for_lists = context.server.permit();
         for_lists.take(context.server.bytes_of(Demand::OwnRecords) * earlier.len() as u64)?;
-        for (server, reply) in query_each::<Vec<Listed>>(context, &earlier, &PeerQuery::Sessions) {
+        for (server, reply) in query_each::<Vec<Listed>>(&context.server, &earlier, &PeerQuery::Sessions) {
             match reply {
                 Ok(list) => whole_lists.extend(list.into_iter().filter(|listed| id_of(listed) >= first)),
                 Err(failure) => failures.push((server, failure)),

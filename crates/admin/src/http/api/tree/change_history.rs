@@ -147,7 +147,7 @@ impl Search {
 
     fn scan(&self, query: &ChangeQuery, context: &Context) -> Result<ChangePage> {
         let identities = &self.identities;
-        let viewer = Viewer { identities, is_admin: context.authenticator.settings().is_admin(identities) };
+        let viewer = Viewer { identities, is_admin: context.credentials.settings().is_admin(identities) };
         let state = context.server.state.read()?;
         let page = context.server.recorder.change_page(&state, state.last_zxid(), query, viewer);
         page.map_err(|error| match error {

@@ -14,11 +14,11 @@ use serde::Serialize;
 
 use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
-use super::super::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use super::super::{ApiResponse, Call, Need, sessions};
 use super::readable;
 use crate::demand::{CLIENT_BYTES, TEXT_COPIES};
 use crate::http::Context;
+use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use crate::state_reader::PinnedTree;
 
 /// Time after which no further record is fetched from other servers. It exceeds the timeout of one query.
@@ -48,7 +48,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
 
 /// Asks the server of each session, which alone knows its connection.
 fn add_clients(lock: &mut Lock, context: &Context) -> Result<Vec<NoAnswer>> {
-    let (peers, began) = (others(context), Instant::now());
+    let (peers, began) = (others(&context.server), Instant::now());
     let mut no_answer: Vec<NoAnswer> = Vec::new();
     for session in lock.sessions() {
         let Some(own) = sessions::record(sessions::parse(&session)?, context) else { continue };
@@ -62,7 +62,7 @@ fn add_clients(lock: &mut Lock, context: &Context) -> Result<Vec<NoAnswer>> {
             }
             Some(&owner) => {
                 let query = PeerQuery::Session(session.clone());
-                for (server, reply) in query_each::<Option<Record>>(context, &[owner], &query) {
+                for (server, reply) in query_each::<Option<Record>>(&context.server, &[owner], &query) {
                     match reply {
                         Ok(record) => records.extend(record),
                         Err(failure) => no_answer.push(NoAnswer { server, error: failure.to_string() }),

@@ -5,10 +5,10 @@ use ostler_runtime::messages::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
 use super::super::error::Result;
-use super::super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::super::{ApiResponse, Call};
 use crate::demand::Demand;
 use crate::http::Context;
+use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 
 /// A session that watches the znode.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -47,7 +47,7 @@ pub(in super::super) fn get(call: &Call, context: &Context) -> Result<ApiRespons
     query.finish()?;
     let _permit = context.server.admit(Demand::Watchers(path.len()))?;
     let Replies { answers, no_answer } =
-        query_all(context, &PeerQuery::Watchers(path.clone()), local(&path, context));
+        query_all(&context.server, &PeerQuery::Watchers(path.clone()), local(&path, context));
     let mut watchers: Vec<Watcher> = answers.into_iter().flatten().collect();
     watchers.sort();
     let total = watchers.len();

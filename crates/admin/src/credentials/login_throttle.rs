@@ -77,7 +77,7 @@ impl LoginThrottle {
 }
 
 /// Removes the oldest entry if the map is full.
-pub(crate) fn evict_oldest<K: Clone + Eq + Hash, V>(
+pub(super) fn evict_oldest<K: Clone + Eq + Hash, V>(
     all: &mut HashMap<K, V>,
     limit: usize,
     age: impl Fn(&V) -> Instant,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ostler_types::AuthId;
 use parking_lot::Mutex;
 
-use crate::http::evict_oldest;
+use super::login_throttle::evict_oldest;
 
 /// A login expires after this time without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -15,21 +15,21 @@ const MAX_LOGINS: usize = 1_000;
 
 /// The result of a password login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Login {
+pub(crate) struct Login {
     /// Identities with the schemes `digest` and `sasl`, and `super` for the super user.
-    pub(super) identities: Vec<AuthId>,
+    pub(crate) identities: Vec<AuthId>,
     /// Whether an ACL or a setting names this user with this password.
-    pub(super) is_known: bool,
+    pub(crate) is_known: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Logins {
+pub(crate) struct Logins {
     by_token: Mutex<HashMap<String, (Login, Instant)>>,
 }
 
 impl Logins {
     /// Stores a login and returns its secret token.
-    pub(super) fn begin(&self, login: Login, now: Instant) -> String {
+    pub(crate) fn begin(&self, login: Login, now: Instant) -> String {
         let mut secret = [0; 16];
         getrandom::fill(&mut secret).expect("the operating system provides random numbers");
         let token = format!("{:032x}", u128::from_be_bytes(secret));
@@ -40,7 +40,7 @@ impl Logins {
         token
     }
 
-    pub(super) fn find(&self, token: &str, now: Instant) -> Option<Login> {
+    pub(crate) fn find(&self, token: &str, now: Instant) -> Option<Login> {
         let mut all = self.by_token.lock();
         let (login, used) = all.get_mut(token)?;
         if now.saturating_duration_since(*used) >= IDLE_TIMEOUT {
@@ -51,11 +51,11 @@ impl Logins {
         Some(login.clone())
     }
 
-    pub(super) fn end_all(&self) {
+    pub(crate) fn end_all(&self) {
         self.by_token.lock().clear();
     }
 
-    pub(super) fn end(&self, token: &str) {
+    pub(crate) fn end(&self, token: &str) {
         self.by_token.lock().remove(token);
     }
 }

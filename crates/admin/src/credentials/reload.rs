@@ -1,5 +1,6 @@
 //! Replaces the users and passwords of a running server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ostler_config::{SaslConfig, ServerConfig};
@@ -8,15 +9,19 @@ use ostler_engine::{AuthSettings, SaslSettings};
 use ostler_runtime::bootstrap::start_files::is_pipe;
 use ostler_runtime::client_io::logins;
 
-use super::agreement::secrets_of;
-use crate::handle::QUERY_TIMEOUT;
-use crate::http::Context;
+use super::Credentials;
+use crate::handle::{QUERY_TIMEOUT, ServerHandle};
 
 const USERS: &str = "SASL users";
+pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 
 /// Takes the settings of `next` that need no restart. Returns those that stay because the new ones are unusable, each with the cause.
-pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static str, Reason)> {
-    let (old, wanted) = (context.authenticator.settings(), logins::auth_settings(next, None));
+pub(crate) fn reload(
+    server: &ServerHandle,
+    credentials: &Credentials,
+    next: &ServerConfig,
+) -> Vec<(&'static str, Reason)> {
+    let (old, wanted) = (credentials.settings(), logins::auth_settings(next, None));
     let mut new =
         AuthSettings { admins: wanted.admins, failed_resumes: Arc::default(), ..AuthSettings::clone(&old) };
     let mut failures = Vec::new();
@@ -32,7 +37,7 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
             failures.push(("superDigest", Reason::new("the new hash has the wrong length", "copy it again")));
         }
     }
-    if let (Some(sasl), Some(running)) = (&mut new.sasl, &context.server.config.auth.sasl) {
+    if let (Some(sasl), Some(running)) = (&mut new.sasl, &server.config.auth.sasl) {
         let next = next.auth.sasl.as_ref().unwrap_or(running);
         sasl.super_users.clone_from(&next.super_users);
         // Kerberos has its users elsewhere, and a change to or from it needs a restart.
@@ -50,7 +55,7 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
         }
     }
     if secrets_of(&new) != secrets_of(&old) {
-        install(context, new);
+        install(server, credentials, new);
     }
     for (what, cause) in &failures {
         tracing::error!("the new {what} cannot be used, so nothing changes: {cause}");
@@ -59,7 +64,7 @@ pub(super) fn reload(context: &Context, next: &ServerConfig) -> Vec<(&'static st
 }
 
 /// Returns the cause and the remedy if the `new` users have a warning that the `old` ones lack. The text is public, so it names no user.
-pub(super) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Option<Reason> {
+pub(crate) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Option<Reason> {
     let is_new = new
         .mechanism
         .warnings()
@@ -73,11 +78,28 @@ pub(super) fn new_mistake(new: &SaslSettings, old: Option<&SaslSettings>) -> Opt
     })
 }
 
-fn install(context: &Context, auth: AuthSettings) {
-    *context.server.recorder.authors().verified.write() = auth.named_digests();
-    *context.authenticator.settings.write() = Arc::new(auth.clone());
-    context.api.logins.end_all();
-    for worker in &context.server.workers {
+/// Returns the settings that are reloaded, each in a form that does not depend on its order.
+pub(crate) fn secrets_of(auth: &AuthSettings) -> [(&'static str, Vec<u8>); 4] {
+    let set = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join("\n").into_bytes();
+    let sasl = auth.sasl.as_ref();
+    [
+        (SUPER_DIGEST, set(auth.super_digests.clone())),
+        (
+            "ostler.admins",
+            set(auth.admins.iter().map(|entry| format!("{}:{}", entry.id.scheme, entry.id.id)).collect()),
+        ),
+        ("superUser", set(sasl.map(|sasl| sasl.super_users.clone()).unwrap_or_default())),
+        (
+            "the users of ostler.jaasFile",
+            sasl.map(|sasl| sasl.mechanism.all_credentials()).unwrap_or_default(),
+        ),
+    ]
+}
+
+fn install(server: &ServerHandle, credentials: &Credentials, auth: AuthSettings) {
+    *server.recorder.authors().verified.write() = auth.named_digests();
+    credentials.replace(auth.clone());
+    for worker in &server.workers {
         let auth = auth.clone();
         // A worker that is late still runs the step.
         let _ = worker.run_step(move |frontend| frontend.set_auth(auth)).recv_timeout(QUERY_TIMEOUT);

@@ -11,9 +11,8 @@ use ostler_runtime::client_io::logins;
 use ostler_tls::{ClientAuth, Side, Stores, is_for_client};
 use ostler_types::AuthId;
 
-use super::agreement::secrets_of;
-use crate::handle::QUERY_TIMEOUT;
-use crate::http::Context;
+use crate::credentials::secrets_of;
+use crate::handle::{QUERY_TIMEOUT, ServerHandle};
 
 /// Different first messages and certificates that a periodic check tries, each in up to a few milliseconds.
 const MAX_TRIED: usize = 500;
@@ -22,23 +21,24 @@ const REMEDY: &str = "undo that change, or first change the clients, which `ostl
 
 /// Returns the cause and the remedy if the start with these files would lock out a client.
 pub(super) fn lockout(
-    context: &Context,
+    server: &ServerHandle,
+    auth: &AuthSettings,
     next: &ServerConfig,
     files: &StartFiles,
     tries_all: bool,
 ) -> Option<Reason> {
     let limit = if tries_all { usize::MAX } else { MAX_TRIED };
-    let keys = context.server.metrics.certificates().get(Audience::Clients);
+    let keys = server.metrics.certificates().get(Audience::Clients);
     // With keys in use, this is a regression, which the caller has ruled out.
     if keys.is_none()
         && let Some(cause) = files.clients.as_ref().and_then(|set| set.stores.refusal_of_all())
     {
         return Some(Reason::parse(cause));
     }
-    let tls = [context.server.config.tls.as_ref(), next.tls.as_ref()];
+    let tls = [server.config.tls.as_ref(), next.tls.as_ref()];
     let in_handshake =
         || handshake_refusal(keys.as_ref()?, &files.clients.as_ref()?.stores, [tls[0]?, tls[1]?], limit);
-    let cause = in_handshake().or_else(|| login_refusal(context, next, files).map(str::to_owned))?;
+    let cause = in_handshake().or_else(|| login_refusal(server, auth, next, files).map(str::to_owned))?;
     Some(Reason::new(format!("a connected client {cause}"), REMEDY))
 }
 
@@ -72,10 +72,14 @@ fn handshake_refusal(
     })
 }
 
-fn login_refusal(context: &Context, next: &ServerConfig, files: &StartFiles) -> Option<&'static str> {
-    let (running, old) = (&context.server.config, context.authenticator.settings());
+fn login_refusal(
+    server: &ServerHandle,
+    auth: &AuthSettings,
+    next: &ServerConfig,
+    files: &StartFiles,
+) -> Option<&'static str> {
     // Kerberos cannot be loaded with another environment.
-    let sasl = next.auth.sasl.as_ref().and_then(|_| files.logins.clone().or(old.sasl.clone()));
+    let sasl = next.auth.sasl.as_ref().and_then(|_| files.logins.clone().or(auth.sasl.clone()));
     let new = logins::auth_settings(next, sasl);
     let ports = |config: &ServerConfig| Ports {
         has_plaintext: config.listen.client.is_some(),
@@ -85,12 +89,12 @@ fn login_refusal(context: &Context, next: &ServerConfig, files: &StartFiles) -> 
         client_auth: config.tls.as_ref().map(|tls| tls.settings.client_auth),
     };
     let rules = |auth: &AuthSettings| (auth.required.clone(), auth.digest_enabled, secrets_of(auth));
-    let (old_ports, new_ports) = (ports(running), ports(next));
-    if old_ports == new_ports && rules(&old) == rules(&new) {
+    let (old_ports, new_ports) = (ports(&server.config), ports(next));
+    if old_ports == new_ports && rules(auth) == rules(&new) {
         return None;
     }
     let new = Arc::new(new);
-    context.server.workers.iter().find_map(|worker| {
+    server.workers.iter().find_map(|worker| {
         let new = new.clone();
         let step = worker.run_step(move |frontend| {
             frontend.find_lockout(&new, |ids, is_encrypted, is_linearizable| {

@@ -9,7 +9,8 @@ use ostler_platform::tls::Audience;
 use serde::{Deserialize, Serialize};
 
 use super::handshake::Party;
-use crate::http::Context;
+use crate::credentials::{SUPER_DIGEST, secrets_of};
+use crate::handle::ServerHandle;
 
 /// A guarantee depends on the first three. The others decide whether a client that changes servers, or outlasts a leader, is treated alike.
 const COMPARED: [&str; 20] = [
@@ -35,8 +36,6 @@ const COMPARED: [&str; 20] = [
     "ssl.clientHostnameVerification",
 ];
 
-const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
-
 /// The names under which the trusted and the revoked certificates are compared.
 const STORES: [(Audience, [&str; 2]); 2] = [
     (Audience::Clients, ["the contents of ssl.trustStore.location", "the revocations of ostler.ssl.crlFile"]),
@@ -55,49 +54,28 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn own(context: &Context, running: &Party) -> Settings {
-        let compared = || {
-            ostler_config::shown(&context.server.config)
-                .into_iter()
-                .filter(|(name, _)| COMPARED.contains(name))
-        };
+    pub(super) fn own(server: &ServerHandle, auth: &AuthSettings, running: &Party) -> Settings {
+        let compared =
+            || ostler_config::shown(&server.config).into_iter().filter(|(name, _)| COMPARED.contains(name));
         let mut own = Settings {
             values: compared().map(|(name, value)| (name.to_owned(), value)).collect(),
             digests: BTreeMap::new(),
         };
         for (audience, names) in STORES {
-            let set = context.server.metrics.certificates().get(audience).map(|keys| keys.current());
+            let set = server.metrics.certificates().get(audience).map(|keys| keys.current());
             let values = set.as_ref().and_then(|set| set.stores.fingerprints()).into_iter().flatten();
             own.values.extend(
                 names.into_iter().zip(values).map(|(name, value)| (name.to_owned(), value.as_str().into())),
             );
         }
         let proofs = running.digests(b"");
-        for (name, value) in secrets_of(&context.authenticator.settings()) {
+        for (name, value) in secrets_of(auth) {
             for (proof, digest) in proofs.iter().zip(running.digests(&[name.as_bytes(), &value].concat())) {
                 own.digests.entry(proof.clone()).or_default().insert(name.to_owned(), digest);
             }
         }
         own
     }
-}
-
-/// Returns the settings that are reloaded, each in a form that does not depend on its order.
-pub(super) fn secrets_of(auth: &AuthSettings) -> [(&'static str, Vec<u8>); 4] {
-    let set = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join("\n").into_bytes();
-    let sasl = auth.sasl.as_ref();
-    [
-        (SUPER_DIGEST, set(auth.super_digests.clone())),
-        (
-            "ostler.admins",
-            set(auth.admins.iter().map(|entry| format!("{}:{}", entry.id.scheme, entry.id.id)).collect()),
-        ),
-        ("superUser", set(sasl.map(|sasl| sasl.super_users.clone()).unwrap_or_default())),
-        (
-            "the users of ostler.jaasFile",
-            sasl.map(|sasl| sasl.mechanism.all_credentials()).unwrap_or_default(),
-        ),
-    ]
 }
 
 /// Returns one note for the settings that divide the servers in the same way. It has no values, because it is public.

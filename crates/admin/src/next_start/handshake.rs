@@ -12,9 +12,9 @@ use ostler_platform::tls::Audience;
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_tls::rustls::pki_types::CertificateDer;
 use ostler_tls::{ClientHello, Side, Stores, host_names, is_for_host, may_be_server};
-use serde::{Deserialize, Serialize};
 
 use crate::handle::ServerHandle;
+use crate::peer_query::Offer;
 
 /// Maximum number of a certificate's names that are resolved, as in a handshake.
 const MAX_NAMES: usize = 8;
@@ -26,25 +26,6 @@ pub(super) struct Party {
     stores: Option<Stores>,
     secrets: SharedSecrets,
     optional_secrets: SharedSecrets,
-}
-
-/// Whatever a handshake would show of a [`Party`].
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(in crate::http::api) struct Offer {
-    connects_with_tls: bool,
-    accepts_plaintext: bool,
-    /// In base64. Empty if it accepts no TLS.
-    chain: Vec<String>,
-    cipher_suites: Vec<u16>,
-    /// Its ClientHello, in base64. Empty before release 0.7.0.
-    #[serde(default)]
-    hello: String,
-    proofs: Vec<String>,
-    /// For the secrets that it does not require.
-    #[serde(default)]
-    optional_proofs: Vec<String>,
-    /// Whether it would send its secret to a member without one.
-    delivers_secret: bool,
 }
 
 impl Offer {

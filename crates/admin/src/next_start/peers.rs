@@ -3,29 +3,21 @@
 use std::collections::BTreeMap;
 
 use ostler_diagnosis::health::reason::Reason;
+use ostler_engine::AuthSettings;
 use ostler_platform::tls::Audience;
 use ostler_tls::Stores;
 use serde::{Deserialize, Serialize};
 
-use super::super::peer_query::{Failure, PeerQuery, others, query_each};
 use super::agreement::Settings;
-use super::handshake::{Offer, Party};
+use super::handshake::Party;
 use crate::handle::ServerHandle;
-use crate::http::Context;
+use crate::peer_query::{Failure, Offer, PeerQuery, Question, others, query_each};
 
 /// Several packets of the largest common MTU. Heartbeats are too short to show a path that drops such packets.
 const PROBE_BYTES: usize = 20_000;
 
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(in crate::http::api) struct Question {
-    server: i64,
-    offer: Offer,
-    /// The answer repeats it.
-    padding: String,
-}
-
 #[derive(Deserialize, Serialize)]
-pub(in crate::http::api) struct Answer {
+pub(crate) struct Answer {
     current: Judgement,
     /// By the stores on the disk, if they are not in use yet.
     pending: Option<Judgement>,
@@ -39,25 +31,23 @@ struct Judgement {
     refusal: Option<Reason>,
 }
 
-impl Question {
-    pub(in crate::http::api) fn answer(self, context: &Context) -> Answer {
-        let (server, running) = (&context.server, Party::running(&context.server));
-        let judge = |party: &Party| Judgement {
-            offer: party.offer(),
-            refusal: party.refusal(
-                server.server_id(),
-                self.server,
-                &self.offer,
-                &hosts_of(server, self.server),
-            ),
-        };
-        let pending = server.metrics.certificates().get(Audience::Servers).and_then(|keys| keys.pending());
-        Answer {
-            current: judge(&running),
-            pending: pending.map(|set| judge(&running.with_stores(&set.stores))),
-            settings: Settings::own(context, &running),
-            padding: self.padding,
-        }
+pub(super) fn answer(question: Question, server: &ServerHandle, auth: &AuthSettings) -> Answer {
+    let running = Party::running(server);
+    let judge = |party: &Party| Judgement {
+        offer: party.offer(),
+        refusal: party.refusal(
+            server.server_id(),
+            question.server,
+            &question.offer,
+            &hosts_of(server, question.server),
+        ),
+    };
+    let pending = server.metrics.certificates().get(Audience::Servers).and_then(|keys| keys.pending());
+    Answer {
+        current: judge(&running),
+        pending: pending.map(|set| judge(&running.with_stores(&set.stores))),
+        settings: Settings::own(server, auth, &running),
+        padding: question.padding,
     }
 }
 
@@ -72,8 +62,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn ask(context: &Context, party: &Party, probes_links: bool) -> Round {
-        let (server, own) = (&context.server, context.server.server_id());
+    pub(super) fn ask(server: &ServerHandle, party: &Party, probes_links: bool) -> Round {
+        let own = server.server_id();
         let question = Question {
             server: own,
             offer: party.offer(),
@@ -82,7 +72,7 @@ impl Round {
         let mut round =
             Round { answers: BTreeMap::new(), unreachable: Vec::new(), is_complete: true, assumed: None };
         for (other, reply) in
-            query_each::<Answer>(context, &others(context), &PeerQuery::Compare(Box::new(question)))
+            query_each::<Answer>(server, &others(server), &PeerQuery::Compare(Box::new(question)))
         {
             round.is_complete &= reply.is_ok();
             match reply {
@@ -119,11 +109,11 @@ impl Round {
     }
 
     /// Returns the settings of this server and of those that have answered.
-    pub(super) fn settings(self, context: &Context) -> BTreeMap<i64, Settings> {
+    pub(super) fn settings(self, server: &ServerHandle, auth: &AuthSettings) -> BTreeMap<i64, Settings> {
         let mut all: BTreeMap<_, _> =
             self.answers.into_iter().map(|(id, answer)| (id, answer.settings)).collect();
         if !all.is_empty() {
-            all.insert(context.server.server_id(), Settings::own(context, &Party::running(&context.server)));
+            all.insert(server.server_id(), Settings::own(server, auth, &Party::running(server)));
         }
         all
     }
@@ -132,16 +122,16 @@ impl Round {
 /// Returns the reason to keep the `old` stores: a member that can link with those, but not with the `new` ones.
 ///
 /// A member's pending stores count too. Otherwise servers that all get a new authority at once would wait for each other.
-pub(super) fn refusal(context: &Context, new: &Stores, old: &Stores) -> Option<Reason> {
-    let (server, running) = (&context.server, Party::running(&context.server));
-    let mut round = Round::ask(context, &running.with_stores(new), false);
+pub(super) fn refusal(server: &ServerHandle, new: &Stores, old: &Stores) -> Option<Reason> {
+    let running = Party::running(server);
+    let mut round = Round::ask(server, &running.with_stores(new), false);
     round.answers.retain(|_, Answer { current, pending, .. }| {
         current.refusal.is_some()
             && pending.as_ref().is_none_or(|it| it.refusal.is_some())
             && !new.revokes(&current.offer.chain())
     });
     if !round.answers.is_empty() {
-        let before = Round::ask(context, &running, false);
+        let before = Round::ask(server, &running, false);
         round
             .answers
             .retain(|id, _| before.answers.get(id).is_none_or(|answer| answer.current.refusal.is_none()));

@@ -10,10 +10,10 @@ use ostler_platform::tls::{Audience, Certificates};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_runtime::messages::CoreEvent;
 
-use super::credentials;
-use crate::http::Context;
+use crate::credentials::{self, Credentials};
+use crate::handle::ServerHandle;
 
-pub(in crate::http::api) struct Files {
+pub(super) struct Files {
     /// The last one that was valid.
     pub(super) config: ServerConfig,
     config_failure: Option<Reason>,
@@ -40,18 +40,18 @@ impl Files {
     }
 
     /// Reads the files that have changed, and puts their users and passwords into use.
-    pub(super) fn refresh(&mut self, context: &Context) {
-        let has_new_config = self.read_config(context);
+    pub(super) fn refresh(&mut self, server: &ServerHandle, credentials: &Credentials) {
+        let has_new_config = self.read_config(server);
         let mut paths = StartFiles::paths(&self.config);
-        paths.extend(context.server.config.auth.sasl.as_ref().map(|sasl| sasl.jaas_file.clone()));
+        paths.extend(server.config.auth.sasl.as_ref().map(|sasl| sasl.jaas_file.clone()));
         paths.extend(
             std::env::var("KRB5_KTNAME").map(|keytab| PathBuf::from(keytab.trim_start_matches("FILE:"))),
         );
-        let has_https = context.server.metrics.certificates().get(Audience::Https).is_some();
+        let has_https = server.metrics.certificates().get(Audience::Https).is_some();
         let https = self.config.admin.as_ref().and_then(|admin| admin.tls.as_ref()).filter(|_| has_https);
         paths.extend(https.iter().flat_map(|tls| tls.settings.files()));
         if self.credentials_watch.has_changed(&paths) || has_new_config {
-            self.kept_passwords = credentials::reload(context, &self.config);
+            self.kept_passwords = credentials::reload(server, credentials, &self.config);
             self.loaded = StartFiles::load(&self.config, https.is_some()).map_err(Reason::parse);
         }
     }
@@ -78,8 +78,8 @@ impl Files {
     }
 
     /// Returns whether there is a new valid configuration.
-    fn read_config(&mut self, context: &Context) -> bool {
-        let Some(file) = &context.server.config.file else { return false };
+    fn read_config(&mut self, server: &ServerHandle) -> bool {
+        let Some(file) = &server.config.file else { return false };
         let mut paths = vec![file.path.clone(), self.config.data.data_dir.join("myid")];
         paths.extend(self.config.ensemble.as_ref().and_then(|ensemble| ensemble.dynamic_file.clone()));
         paths.extend(file.overrides.jvm_flags.files.iter().cloned());
@@ -90,12 +90,11 @@ impl Files {
         let overrides =
             Overrides { jvm_flags: file.overrides.jvm_flags.read_again(), ..file.overrides.clone() };
         let read = read_file(&file.path, &overrides).map_err(|error| Reason::parse(error.public_text()));
-        let checked = read.and_then(|loaded| {
-            super::host::check_membership(&context.server, &loaded.config).map(|()| loaded.config)
-        });
+        let checked = read
+            .and_then(|loaded| super::host::check_membership(server, &loaded.config).map(|()| loaded.config));
         if let Ok(ServerConfig { ensemble: Some(ensemble), .. }) = &checked {
             // The core stops only when the process exits.
-            let _ = context.server.core.send(CoreEvent::ServerLines(ensemble.servers.clone()));
+            let _ = server.core.send(CoreEvent::ServerLines(ensemble.servers.clone()));
         }
         self.config_failure = checked.map(|config| self.config = config).err();
         self.config_failure.is_none()

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::{Effect, ServerConfig, Word};
+use ostler_diagnosis::FullRecord;
 use ostler_engine::{Audit, AuditEntry, AuditResult, ConnId, ConnectionInfo, Recorder};
 use ostler_peers::Peers;
 use ostler_platform::clock;
@@ -215,6 +216,11 @@ impl ServerHandle {
             }
         }
         facts
+    }
+
+    /// Returns this server's record of a session.
+    pub(crate) fn session_record(&self, session: SessionId) -> Option<FullRecord> {
+        self.state.session_record(&self.recorder, session)
     }
 
     /// Returns the newest readable snapshot, if any.

@@ -1,11 +1,12 @@
 //! The administrative interfaces of a server: HTTP, four-letter words and metrics.
 
+mod approaching_limits;
 mod credentials;
 mod demand;
 pub mod four_letter;
 pub mod handle;
 mod health;
-pub mod history_threads;
+pub mod history;
 pub mod http;
 pub mod metrics;
 pub mod next_start;

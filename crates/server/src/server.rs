@@ -33,7 +33,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ostler_admin::four_letter::NotServingResponder;
-use ostler_admin::history_threads::{HistoryThreads, StoppingHistory};
+use ostler_admin::history::{HistoryThreads, StoppingHistory};
 use ostler_admin::http::api;
 use ostler_admin::metrics::Metrics;
 use ostler_admin::supervision::Supervision;
@@ -444,7 +444,7 @@ impl Server {
         } = parts;
         let (mut archive, archive_events) = archive;
         let Reporting { metrics, reporter, context } = reporting;
-        self.history = Some(HistoryThreads::start(&context)?);
+        self.history = Some(HistoryThreads::start(&context.history)?);
         // Do this before serving, so that a slow startup can be monitored.
         let api = self.web.as_mut().expect("the HTTP ports are opened first").attach(&context)?;
         self.admin = Arc::downgrade(&context.server);

@@ -2,8 +2,10 @@
 
 pub(crate) mod checks;
 mod feature_levels;
+pub(crate) mod member_status;
 pub(crate) mod notes;
-pub(crate) mod quorum_contact;
+pub(crate) mod overview;
+mod quorum_contact;
 mod survival;
 pub(crate) mod thread_probes;
 pub(crate) mod unavailability;

@@ -12,6 +12,7 @@ use super::api::{Api, Policy};
 use super::{Client, forwarded};
 use crate::credentials::Credentials;
 use crate::handle::ServerHandle;
+use crate::history::History;
 use crate::next_start::NextStart;
 
 /// Maximum number of blocking queries that run concurrently. Further queries wait.
@@ -26,6 +27,7 @@ pub type ContextSlot = Arc<OnceLock<Arc<Context>>>;
 /// A handle to the running server, with the caches and access control of the HTTP interface.
 pub struct Context {
     pub server: Arc<ServerHandle>,
+    pub history: Arc<History>,
     pub next_start: Arc<NextStart>,
     pub(crate) api: Api,
     pub(super) credentials: Arc<Credentials>,
@@ -39,6 +41,7 @@ impl Context {
     pub fn new(server: Arc<ServerHandle>, settings: AuthSettings, policy: Policy) -> Context {
         let credentials = Arc::new(Credentials::new(settings, server.audit.clone()));
         Context {
+            history: Arc::new(History::new(server.clone())),
             next_start: Arc::new(NextStart::new(server.clone(), credentials.clone())),
             server,
             api: Api::default(),

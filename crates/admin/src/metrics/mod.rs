@@ -13,7 +13,7 @@
 #[cfg(test)]
 mod agent_tests;
 mod backups;
-mod counter_sample;
+pub(crate) mod counter_sample;
 mod ensemble;
 mod latest;
 mod load;
@@ -21,13 +21,14 @@ mod outlook;
 mod process;
 pub mod prometheus;
 mod quota_sums;
+pub(crate) mod sampler;
 mod service;
 mod slowdown;
 mod table;
 mod traffic;
 mod trouble;
 
-pub(crate) use counter_sample::{CounterSample, Rates};
+pub(crate) use sampler::rounded;
 pub(crate) use slowdown::{Stage, zone_warning};
 pub use table::{Metrics, Sources};
 pub use trouble::Trouble;

@@ -86,6 +86,7 @@ pub struct Metrics {
     pub(super) namespaces: Mutex<Namespaces>,
     quota_sums: Latest<QuotaSums>,
     pub(super) outlook: Mutex<super::outlook::Outlook>,
+    pub(crate) sampler: super::sampler::Sampler,
     pub(super) last_cause: Mutex<super::slowdown::LastCause>,
     pub(super) latest_limits: Latest<Vec<(String, Limits)>>,
 }
@@ -108,6 +109,7 @@ impl Metrics {
             namespaces,
             quota_sums,
             outlook: Mutex::default(),
+            sampler: Default::default(),
             last_cause: Mutex::default(),
             latest_limits,
         }

@@ -1,6 +1,6 @@
 //! `/api/v1/events`: the history of the ensemble, on one timeline.
 
-use ostler_diagnosis::events::{Event, Kind, timeline};
+use ostler_diagnosis::events::{Event, Kind};
 use ostler_platform::clock;
 use serde::de::value::{Error as NameError, StrDeserializer};
 use serde::{Deserialize, Serialize};
@@ -8,30 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::access::Need;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::journal::synchronize;
 use super::losses::DAY_MS;
 use super::query::Query;
 use super::{ApiResponse, Call};
+use crate::history::exchange::synchronize;
+use crate::history::timeline::Timeline;
 use crate::http::Context;
 use crate::peer_query::NoAnswer;
-
-/// All events, newest first.
-pub(super) struct Timeline {
-    events: Vec<Event>,
-    known_since_ms: i64,
-}
-
-impl Timeline {
-    fn of(context: &Context) -> Timeline {
-        let shared = &context.api.journal;
-        let now_ms = shared.now_ms();
-        let journal = shared.journal.lock().clone();
-        Timeline {
-            events: timeline(&journal, now_ms),
-            known_since_ms: journal.known_since_ms().unwrap_or(now_ms),
-        }
-    }
-}
 
 #[derive(Debug)]
 struct Filter {
@@ -97,11 +80,11 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let (filter, limit) = (Filter::read(&mut query, clock::wall_ms())?, query.limit()?);
     query.finish()?;
     let no_answer = context.api.synchronized.get(|| {
-        let no_answer = synchronize(context);
+        let no_answer = synchronize(&context.history);
         context.api.timeline.invalidate();
         no_answer
     });
-    let all = context.api.timeline.get(|| Timeline::of(context));
+    let all = context.api.timeline.get(|| Timeline::of(&context.history));
     let sees_clients = caller.check(Need::Admin, context).is_ok();
     let shown = |event: &Event| if sees_clients { event.clone() } else { event.clone().without_clients() };
     let mut matching = all.events.iter().filter(|event| filter.matches(event));

@@ -10,11 +10,11 @@ use ostler_types::SessionId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::history::rounded;
 use super::subtree_sizes::Sizes;
 use super::{ApiResponse, Call, Result};
 use crate::handle::last_operation;
 use crate::http::Context;
+use crate::metrics::rounded;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use crate::reports::paths::{rate, sum};
 

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::overview::Overview;
 use super::{ApiResponse, Call};
+use crate::health::overview::Overview;
 use crate::http::Context;
 use crate::metrics::Stage;
 use crate::placement::{Accepted, Refusal, refusal};
@@ -99,7 +99,7 @@ pub(super) fn drain(call: &Call, caller: &Caller, context: &Context) -> Result<A
     tracing::info!(client = %caller.address(), server, is_drained, "an administrator has asked to drain or undrain a server");
     let Accepted { server, mut warnings } = context.server.set_drained(server, is_drained)?;
     // The drained server's own view may lack the disks and links of the others.
-    if is_drained && !Overview::gather(context).survival.can_stop(server) {
+    if is_drained && !Overview::gather(&context.server, &context.history.journal).survival.can_stop(server) {
         warnings.push(format!(
             "do not stop server {server} now: the other voters would have no quorum without it"
         ));

@@ -10,8 +10,8 @@ use ostler_types::SessionId;
 use serde::Serialize;
 
 use super::error::{ApiError, Result};
-use super::journal::synchronize;
 use super::{ApiResponse, Call, sessions};
+use crate::history::exchange::synchronize;
 use crate::http::Context;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 
@@ -32,7 +32,7 @@ pub(super) fn own(context: &Context) -> (i64, Vec<Loss>) {
 }
 
 fn loss(session: SessionId, context: &Context) -> Option<Loss> {
-    let (life, cause) = sessions::cause(session, sessions::record(session, context)?)?;
+    let (life, cause) = sessions::cause(session, context.server.session_record(session)?.record)?;
     let end = life.end.as_ref()?;
     let peer = life.connections.last().and_then(|last| last.peer.parse::<SocketAddr>().ok());
     Some(Loss {
@@ -57,7 +57,7 @@ impl EnsembleLosses {
     pub(super) fn gather(context: &Context) -> EnsembleLosses {
         let Replies { answers, no_answer } = query_all(&context.server, &PeerQuery::Losses, own(context));
         // Afterwards, so that the groups contain all of these losses.
-        synchronize(context);
+        synchronize(&context.history);
         EnsembleLosses { losses: merge(answers), no_answer }
     }
 
@@ -139,7 +139,7 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let is_shown = |event: &LossEvent| {
         event.is_mass_loss() && event.group.from_ms <= until_ms && event.group.until_ms >= from_ms
     };
-    let mut events: Vec<LossEvent> = context.api.journal.journal.lock().losses().filter(is_shown).collect();
+    let mut events: Vec<LossEvent> = context.history.journal.lock().losses().filter(is_shown).collect();
     events.sort_by_key(|event| std::cmp::Reverse(event.group.sessions));
     events.truncate(MAX_EVENTS);
     events.sort_by_key(|event| std::cmp::Reverse(event.group.until_ms));

@@ -18,8 +18,8 @@ use super::access::Need;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
-use super::overview::{Member, Overview, Quorum};
 use super::{ApiResponse, Call};
+use crate::health::overview::{Member, Overview, Quorum};
 use crate::http::Context;
 
 const CONFIG: &str = "/zookeeper/config";
@@ -148,7 +148,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
 }
 
 fn show(status: StatusCode, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let overview = context.api.overview.get(|| Overview::gather(context));
+    let overview = context.api.overview.get(|| Overview::gather(&context.server, &context.history.journal));
     let why_not = why_not(caller, context);
     let last_change = context.api.changes.0.lock().last.clone();
     let membership = &context.server.state.membership();

@@ -19,15 +19,12 @@ mod connections;
 mod cross_site;
 mod error;
 mod events;
-pub(crate) mod history;
+mod history;
 mod hot;
-pub(crate) mod journal;
 mod leader;
-mod limits;
 mod load;
 mod local_session;
 mod losses;
-mod member_status;
 mod members;
 mod overview;
 mod peer_answers;
@@ -53,9 +50,11 @@ use tokio::sync::Semaphore;
 
 use self::cache::Cached;
 use self::error::Result;
-use self::history::Sampler;
 use self::query::Query;
 use crate::demand::Demand;
+use crate::health::overview::Overview;
+use crate::history::charts::Charts;
+use crate::history::timeline::Timeline;
 use crate::http::context::MAX_BLOCKING_QUERIES;
 use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
 use crate::peer_query;
@@ -218,16 +217,14 @@ pub struct Api {
     permits: Arc<Semaphore>,
     /// Limits the requests that wait for changes.
     followers: Semaphore,
-    sampler: Sampler,
-    pub(crate) journal: journal::SharedJournal,
 
     changes: members::Reconfigurations,
     counts: hot::RequestCounts,
-    overview: Cached<overview::Overview>,
-    history: Cached<history::Histories>,
+    overview: Cached<Overview>,
+    history: Cached<Charts>,
     /// The peers that did not contribute to the last update of the journal for `timeline`.
     synchronized: Cached<Vec<peer_query::NoAnswer>>,
-    timeline: Cached<events::Timeline>,
+    timeline: Cached<Timeline>,
     details: Cached<servers::Details>,
     sessions: Cached<sessions::EnsembleSessions>,
     losses: Cached<losses::EnsembleLosses>,
@@ -243,8 +240,6 @@ impl Default for Api {
         Api {
             permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
             followers: Semaphore::new(tree::change_history::MAX_FOLLOWERS),
-            sampler: Sampler::default(),
-            journal: journal::SharedJournal::default(),
 
             changes: members::Reconfigurations::default(),
             counts: hot::RequestCounts::default(),

@@ -6,11 +6,13 @@ use hyper::body::Bytes;
 use ostler_peers::Peers;
 use serde::Serialize;
 
-use super::history::History;
-use super::member_status::MemberStatus;
 use super::servers::Details;
-use super::{connections, hot, journal, load, losses, relay, sessions, tree};
+use super::{connections, hot, load, losses, relay, sessions, tree};
 use crate::demand::RECORD_BYTES;
+use crate::health::member_status::MemberStatus;
+use crate::history::charts::Series;
+use crate::history::exchange;
+use crate::history::lost_sessions::opened_sessions;
 use crate::http::Context;
 use crate::peer_query::{NO_MEMORY, PeerQuery, STOPPING};
 
@@ -20,8 +22,8 @@ pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
     let Ok(query) = serde_json::from_slice::<PeerQuery>(query) else { return b"null".to_vec() };
     let Ok(permit) = context.server.admit(query.demand()) else { return NO_MEMORY.to_vec() };
     let answer = match query {
-        PeerQuery::Account => serde_json::to_vec(&MemberStatus::own(context)),
-        PeerQuery::History => serde_json::to_vec(&History::own(context)),
+        PeerQuery::Account => serde_json::to_vec(&MemberStatus::own(&context.server)),
+        PeerQuery::History => serde_json::to_vec(&Series::own(&context.history)),
         PeerQuery::Sessions => {
             let all = sessions::ServerSessions::gather(i64::MIN, usize::MAX, context);
             unless_stopping(all.ok().map(|all| all.sessions))
@@ -35,13 +37,13 @@ pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         PeerQuery::Hot => serde_json::to_vec(&hot::ServerLoad::gather(context)),
         PeerQuery::Load => serde_json::to_vec(&load::own(context)),
         PeerQuery::Watchers(path) => serde_json::to_vec(&tree::watchers::local(&path, context)),
-        PeerQuery::Journal(cursors) => serde_json::to_vec(&journal::answer(&cursors, context)),
+        PeerQuery::Journal(cursors) => serde_json::to_vec(&exchange::answer(&cursors, &context.history)),
         PeerQuery::Announce(update) => {
-            context.api.journal.journal.lock().merge(update);
+            context.history.journal.lock().merge(update);
             Ok(b"null".to_vec())
         }
         PeerQuery::Opened { from_ms, until_ms } => {
-            unless_stopping(journal::opened_sessions(from_ms, until_ms, context))
+            unless_stopping(opened_sessions(from_ms, until_ms, &context.server))
         }
         PeerQuery::Details => serde_json::to_vec(&Details::own(context)),
         PeerQuery::Connections => unless_stopping(connections::own(context).ok()),

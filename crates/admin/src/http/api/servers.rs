@@ -14,11 +14,10 @@ use serde_json::Value;
 use super::access::Need;
 use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::history::rounded;
-use super::overview::{Member, Overview};
 use super::{ApiResponse, Call};
+use crate::health::overview::{Member, Overview};
 use crate::http::Context;
-use crate::metrics::{self, Metrics, Number};
+use crate::metrics::{self, Metrics, Number, rounded};
 use crate::peer_query::{NoAnswer, PeerQuery, query_each};
 use crate::state_reader::StateSummary;
 
@@ -163,7 +162,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         ApiError::bad_request(format!("{id:?} is not a valid server id: expected {}", ServerId::EXPECTED))
     };
     let server: ServerId = id.parse().map_err(wrong)?;
-    let overview = context.api.overview.get(|| Overview::gather(context));
+    let overview = context.api.overview.get(|| Overview::gather(&context.server, &context.history.journal));
     let member = overview.members.iter().find(|member| member.id == server.get()).ok_or_else(|| {
         let message = format!("Server {id} is not a member of the ensemble.");
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message, "See /api/v1/members for the members.")

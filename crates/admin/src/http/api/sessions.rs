@@ -287,27 +287,21 @@ pub(super) fn parse(id: &str) -> Result<SessionId> {
     parse_session(id).ok_or_else(wrong)
 }
 
-/// Returns this server's record of a session.
-pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
-    full_record(session, context).map(|full| full.record)
-}
-
-pub(super) fn full_record(session: SessionId, context: &Context) -> Option<FullRecord> {
-    context.server.state.session_record(&context.server.recorder, session)
-}
-
 /// Returns this server's record of a session as JSON, in reply to a peer's query.
 pub(super) fn record_of(id: &str, context: &Context) -> Vec<u8> {
-    let json =
-        parse_session(id).and_then(|session| Some(record_json(session, &full_record(session, context)?)));
+    let json = parse_session(id)
+        .and_then(|session| Some(record_json(session, &context.server.session_record(session)?)));
     json.unwrap_or_else(|| b"null".to_vec())
 }
 
 pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     let session = parse(id)?;
-    let Replies { answers, mut no_answer } =
-        query_all(&context.server, &PeerQuery::Session(session.to_string()), full_record(session, context));
+    let Replies { answers, mut no_answer } = query_all(
+        &context.server,
+        &PeerQuery::Session(session.to_string()),
+        context.server.session_record(session),
+    );
     let records: Vec<FullRecord> = answers.into_iter().flatten().collect();
     let (life, circumstances) =
         Life::with_circumstances(session.to_string(), records).ok_or_else(|| no_session(session))?;

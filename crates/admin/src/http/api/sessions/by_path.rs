@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use ostler_diagnosis::{PathMatch, Record};
 use ostler_types::SessionId;
 
-use super::record;
 use crate::http::Context;
 use crate::peer_query::{NoAnswer, PeerQuery, query_all};
 use crate::state_reader::Stopping;
@@ -24,7 +23,8 @@ pub(super) fn find(
 ) -> Result<HashMap<String, PathMatch>, Stopping> {
     let deleted = |record: Record| PathMatch::deleted_by(&record.end?, path);
     let ended = context.server.recorder.ended_with_path(path).into_iter();
-    let ended = ended.filter_map(|(session, _)| Some((session, deleted(record(session, context)?)?)));
+    let ended = ended
+        .filter_map(|(session, _)| Some((session, deleted(context.server.session_record(session)?.record)?)));
     let all = owners(path, context)?.into_iter().chain(ended);
     let mut found: HashMap<_, _> = all.map(|(session, found)| (session.to_string(), found)).collect();
     let began = Instant::now();

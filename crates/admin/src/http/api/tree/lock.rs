@@ -5,7 +5,7 @@ use std::task::{self, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use ostler_analysis::locks::{self, Children, Lock, Read, Tree, Znode};
-use ostler_diagnosis::Record;
+use ostler_diagnosis::{FullRecord, Record};
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::Permit;
 use ostler_tree::{Owner, View, ZnodeKey};
@@ -51,7 +51,10 @@ fn add_clients(lock: &mut Lock, context: &Context) -> Result<Vec<NoAnswer>> {
     let (peers, began) = (others(&context.server), Instant::now());
     let mut no_answer: Vec<NoAnswer> = Vec::new();
     for session in lock.sessions() {
-        let Some(own) = sessions::record(sessions::parse(&session)?, context) else { continue };
+        let Some(FullRecord { record: own, .. }) = context.server.session_record(sessions::parse(&session)?)
+        else {
+            continue;
+        };
         let has_failed = no_answer.iter().any(|it| it.server == own.owner);
         let owner = peers.iter().find(|id| id.get() == own.owner && !has_failed);
         let mut records = vec![own];

@@ -1,17 +1,15 @@
 //! Copies the changes of the other servers' journals.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use ostler_diagnosis::events::Update;
 use ostler_peers::{AskError, Asked};
 use ostler_platform::clock;
-use ostler_types::Term;
 use serde::{Deserialize, Serialize};
 
+use super::journal::History;
 use super::lost_sessions;
-use crate::http::Context;
 use crate::peer_query::{Cursor, Failure, NoAnswer, PeerQuery, others, query_each, send};
 
 /// Longest delay of a stop if no peer confirms the announcement.
@@ -21,44 +19,25 @@ const OTHERS_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The reply to [`PeerQuery::Journal`].
 #[derive(Deserialize, Serialize)]
-pub(in super::super) struct Changes {
+pub(crate) struct Changes {
     cursor: Cursor,
     update: Update,
 }
 
-#[derive(Default)]
-pub(crate) struct Exchange {
-    cursors: BTreeMap<i64, Cursor>,
-    /// Time of each peer's last reply.
-    answered_ms: BTreeMap<i64, i64>,
-    /// Peers whose last query failed despite a link, with the time of their last reply. A frozen process keeps its links.
-    pub(crate) silent: BTreeMap<i64, i64>,
-    /// Peers whose release keeps no journal.
-    pub(crate) older: BTreeSet<i64>,
-    /// The term in which the last completed exchange began.
-    term: Option<Term>,
-}
-
-/// Whether the journals have been copied in the current term, so that this server knows the previous leader's work.
-pub(crate) fn is_current(context: &Context) -> bool {
-    let term = context.server.metrics.status().term;
-    context.api.journal.exchange.lock().term == Some(term)
-}
-
 /// Merges the changes of all peers into the journal, and returns the peers that gave none.
-pub(crate) fn pull(context: &Context) -> Vec<NoAnswer> {
-    let (shared, members) = (&context.api.journal, others(&context.server));
-    let (term, asked_ms) = (context.server.metrics.status().term, clock::wall_ms());
-    let query = PeerQuery::Journal(shared.exchange.lock().cursors.values().copied().collect());
+pub(crate) fn pull(history: &History) -> Vec<NoAnswer> {
+    let members = others(&history.server);
+    let (term, asked_ms) = (history.server.metrics.status().term, clock::wall_ms());
+    let query = PeerQuery::Journal(history.exchange.lock().cursors.values().copied().collect());
     let mut outcomes = Vec::new();
-    for (server, reply) in query_each::<Changes>(&context.server, &members, &query) {
+    for (server, reply) in query_each::<Changes>(&history.server, &members, &query) {
         let merge = |Changes { cursor, update }| {
-            shared.journal.lock().merge(update);
+            history.journal.lock().merge(update);
             cursor
         };
         outcomes.push((server, reply.map(merge)));
     }
-    let mut exchange = shared.exchange.lock();
+    let mut exchange = history.exchange.lock();
     let old = std::mem::take(&mut *exchange);
     let mut no_answer = Vec::new();
     for (server, outcome) in outcomes {
@@ -83,32 +62,32 @@ pub(crate) fn pull(context: &Context) -> Vec<NoAnswer> {
 }
 
 /// Brings the journal up to date for a request, and returns the peers that did not contribute.
-pub(in super::super) fn synchronize(context: &Context) -> Vec<NoAnswer> {
-    let no_answer = pull(context);
-    lost_sessions::record(context);
+pub(crate) fn synchronize(history: &History) -> Vec<NoAnswer> {
+    let no_answer = pull(history);
+    lost_sessions::record(history);
     no_answer
 }
 
 /// Returns the changes that a peer with these cursors lacks.
-pub(in super::super) fn answer(cursors: &[Cursor], context: &Context) -> Changes {
-    lost_sessions::record(context);
-    let (server, run_ms) = (context.server.server_id(), context.server.metrics.started_ms());
+pub(crate) fn answer(cursors: &[Cursor], history: &History) -> Changes {
+    lost_sessions::record(history);
+    let (server, run_ms) = (history.server.server_id(), history.server.metrics.started_ms());
     let known = cursors.iter().find(|cursor| (cursor.server, cursor.run_ms) == (server, run_ms));
-    let journal = context.api.journal.journal.lock();
+    let journal = history.journal.lock();
     let update = journal.since(known.map_or(0, |cursor| cursor.changes));
     Changes { cursor: Cursor { server, run_ms, changes: journal.changes() }, update }
 }
 
 /// Sends an update to all responsive peers that keep a journal, without waiting for them.
-pub(crate) fn announce(update: Update, context: &Context) -> Vec<Asked> {
-    let mut peers = others(&context.server);
+pub(crate) fn announce(update: Update, history: &History) -> Vec<Asked> {
+    let mut peers = others(&history.server);
     {
-        let exchange = context.api.journal.exchange.lock();
+        let exchange = history.exchange.lock();
         peers.retain(|peer| {
             !exchange.silent.contains_key(&peer.get()) && !exchange.older.contains(&peer.get())
         });
     }
-    let asked = send(&context.server, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
+    let asked = send(&history.server, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
     asked.into_iter().map(|(_, asked)| asked).collect()
 }
 

@@ -7,12 +7,12 @@ use ostler_platform::clock;
 use ostler_types::ServerId;
 use ostler_types::time::MonoTime;
 
+use super::journal::History;
 use crate::health::notes::{full_disk, low_memory};
-use crate::http::Context;
 use crate::metrics::{Metrics, Trouble};
 
-pub(super) fn read(context: &Context) -> Reading {
-    let server = &context.server;
+pub(super) fn read(history: &History) -> Reading {
+    let server = &history.server;
     let membership = server.state.membership();
     let status = server.metrics.status();
     let (now, now_ms) = (clock::now(), clock::wall_ms());
@@ -21,7 +21,7 @@ pub(super) fn read(context: &Context) -> Reading {
         (id.get(), Member { line: member.spec.to_string(), node: member.node.map(|node| node.0) })
     };
     let (silent, has_older_peers) = {
-        let exchange = context.api.journal.exchange.lock();
+        let exchange = history.exchange.lock();
         (exchange.silent.clone(), !exchange.older.is_empty())
     };
     // A removed server has lost its links and its quorum on purpose.

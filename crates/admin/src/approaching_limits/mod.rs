@@ -1,4 +1,4 @@
-//! Keeps this server's list of approaching limits.
+//! Keeps this server's list of approaching limits, once a second on the thread `ostler-history`.
 
 mod certificates;
 mod znodes;
@@ -21,7 +21,7 @@ const LOG_INTERVAL: Millis = Millis(3_600_000);
 const MAX_NAME_BYTES: usize = 1 << 10;
 
 #[derive(Default)]
-pub(super) struct LimitWatch {
+pub(crate) struct LimitWatch {
     znodes: LargeZnodes,
     trends: Trends,
     /// By kind, and by whether the limit is reached.
@@ -29,7 +29,7 @@ pub(super) struct LimitWatch {
 }
 
 impl LimitWatch {
-    pub(super) fn run(&mut self, server: &ServerHandle) {
+    pub(crate) fn run(&mut self, server: &ServerHandle) {
         let now = clock::now();
         let Some(mut found) = self.of_state(server, now) else { return };
         found.extend(certificates::expiring(server.metrics.certificates(), SystemTime::now()));

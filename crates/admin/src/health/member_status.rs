@@ -10,10 +10,10 @@ use ostler_runtime::backups::BackupState;
 use ostler_types::{ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::history::rounded;
-use crate::health::notes::server_report;
-use crate::health::unavailability::{Unavailability, isolation};
-use crate::http::Context;
+use super::notes::server_report;
+use super::unavailability::{Unavailability, isolation};
+use crate::handle::ServerHandle;
+use crate::metrics::rounded;
 
 /// The [progress](MemberStatus::progress) of a peer from which the leader has no recent message.
 const INACTIVE: &str = "it is unreachable";
@@ -21,7 +21,7 @@ const INACTIVE: &str = "it is unreachable";
 /// A server's status, as sent to its peers. The leading fields appear in the member entries of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub(super) struct MemberStatus {
+pub(crate) struct MemberStatus {
     pub(super) server: i64,
     /// `None` if the server is not serving.
     pub(super) mode: Option<String>,
@@ -61,14 +61,14 @@ pub(super) struct MemberStatus {
 }
 
 impl MemberStatus {
-    pub(super) fn own(context: &Context) -> MemberStatus {
-        let metrics = &context.server.metrics;
-        let (status, rates) = (metrics.status(), context.api.sampler.rates());
+    pub(crate) fn own(server: &ServerHandle) -> MemberStatus {
+        let metrics = &server.metrics;
+        let (status, rates) = (metrics.status(), metrics.sampler.rates());
         let (report, mode) = (server_report(metrics), metrics.mode());
-        let room = context.server.resources.memory().usage();
-        let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
+        let room = server.resources.memory().usage();
+        let connected = server.peers().map(|peers| peers.connected()).unwrap_or_default();
         MemberStatus {
-            server: context.server.server_id(),
+            server: server.server_id(),
             mode: mode.map(|mode| mode.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             up_since_ms: metrics.started_ms(),
@@ -88,11 +88,11 @@ impl MemberStatus {
             member: report.member.as_ref().map(MemberReport::to_string).unwrap_or_default(),
             limits: metrics.limits().iter().map(|limit| serde_json::json!(limit)).collect(),
             connected: connected.into_iter().map(ServerId::get).collect(),
-            progress: progress(&status, context),
+            progress: progress(&status, server),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
-            is_expanding: status.expansion.is_some() || isolation(&context.server).is_some(),
-            reason: mode.is_none().then(|| Unavailability::of(&context.server).reason),
+            is_expanding: status.expansion.is_some() || isolation(server).is_some(),
+            reason: mode.is_none().then(|| Unavailability::of(server).reason),
             backup: metrics.backups().map(|backups| backups.state()),
         }
     }
@@ -129,9 +129,9 @@ impl MemberStatus {
 }
 
 /// Describes the replication progress of each peer, for operators who wait for a server to join.
-fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
+fn progress(status: &CoreStatus, server: &ServerHandle) -> Vec<(i64, String)> {
     let describe = |peer: &PeerProgress| {
-        let id = context.server.state.server_of(peer.node)?.get();
+        let id = server.state.server_of(peer.node)?.get();
         let behind = status.last.0.saturating_sub(peer.matched.0);
         let text = match (peer.active, peer.in_snapshot) {
             (false, _) => INACTIVE.to_owned(),

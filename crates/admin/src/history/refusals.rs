@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::http::Context;
+use super::journal::History;
 
 /// Longest wait for the state. The event then lacks the limits, until further requests are refused.
 const STATE_TIMEOUT: Duration = Duration::from_millis(50);
@@ -13,8 +13,8 @@ const STATE_TIMEOUT: Duration = Duration::from_millis(50);
 pub(super) struct RefusalWatch(BTreeMap<String, u64>);
 
 impl RefusalWatch {
-    pub(super) fn run(&mut self, context: &Context) {
-        let (server, shared) = (&context.server, &context.api.journal);
+    pub(super) fn run(&mut self, history: &History) {
+        let server = &history.server;
         let totals = server.metrics.load().by_tenant();
         let refused = totals.named().filter(|(_, load)| load.refused > 0);
         let before = std::mem::replace(
@@ -30,8 +30,8 @@ impl RefusalWatch {
             }
             let found = server.metrics.tenant_limits([&**name].into_iter(), 1, &reader).unwrap_or_default();
             let limits = found.into_iter().find_map(|(found, limits)| (found == *name).then_some(limits));
-            if let Some(observer) = &mut *shared.observer.lock() {
-                observer.refused(&mut shared.journal.lock(), name, count, limits);
+            if let Some(observer) = &mut *history.observer.lock() {
+                observer.refused(&mut history.journal.lock(), name, count, limits);
             }
         }
     }

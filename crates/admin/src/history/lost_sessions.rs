@@ -12,9 +12,8 @@ use ostler_platform::clock;
 use ostler_tree::Owner;
 use ostler_types::{ServerId, SessionId, Zxid};
 
-use super::super::sessions;
-use super::exchange;
-use crate::http::Context;
+use super::journal::{History, Recorded};
+use crate::handle::ServerHandle;
 use crate::peer_query::{Failure, PeerQuery, others, query_each};
 
 /// Longest wait for another thread that is adding a large number of losses.
@@ -33,23 +32,13 @@ const SETTLED_MS: i64 = 3_000;
 const PAUSE_FACTOR: u32 = 50;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// The part of the session records that has been examined.
-#[derive(Default)]
-pub(super) struct Recorded {
-    /// The recorder's count of changes.
-    changes: Option<u64>,
-    newest: Option<SessionId>,
-    /// Silent sessions that were added without a verdict, with their groups and the time of that.
-    undecided: Vec<(SessionId, i64, Instant)>,
-}
-
 /// Whether this server writes the losses. That is the leader, or the lowest id if the leader's release keeps no history.
-fn is_writer(context: &Context) -> bool {
-    let (server, status) = (&context.server, context.server.metrics.status());
-    if !status.serving || !exchange::is_current(context) {
+fn is_writer(history: &History) -> bool {
+    let (server, status) = (&history.server, history.server.metrics.status());
+    if !status.serving || !history.is_current() {
         return false;
     }
-    let older = context.api.journal.older_peers();
+    let older = history.older_peers();
     let is_older = |leader| older.contains(&leader);
     let leaves_it = |peer: &ServerId| is_older(peer.get()) || peer.get() > server.server_id();
     status.is_leader
@@ -58,10 +47,10 @@ fn is_writer(context: &Context) -> bool {
 }
 
 /// Adds the new losses to the journal, if this server is the writer. Returns whether it has done so.
-pub(super) fn record(context: &Context) -> bool {
-    let (shared, recorder) = (&context.api.journal, &context.server.recorder);
+pub(crate) fn record(history: &History) -> bool {
+    let recorder = &history.server.recorder;
     let Some(mut recorded) =
-        is_writer(context).then(|| shared.recorded.try_lock_for(RECORD_TIMEOUT)).flatten()
+        is_writer(history).then(|| history.recorded.try_lock_for(RECORD_TIMEOUT)).flatten()
     else {
         return false;
     };
@@ -70,9 +59,9 @@ pub(super) fn record(context: &Context) -> bool {
         return true;
     }
     let [_, ended] = recorder.ended_ids();
-    let through = shared.journal.lock().lost_through();
+    let through = history.journal.lock().lost_through();
     let loss = |&session: &SessionId| {
-        let records = vec![sessions::full_record(session, context)?];
+        let records = vec![history.server.session_record(session)?];
         let (life, circumstances) = Life::with_circumstances(session.to_string(), records)?;
         LostSession::with_circumstances(&life, &circumstances)
     };
@@ -82,13 +71,13 @@ pub(super) fn record(context: &Context) -> bool {
     losses.sort_by_key(LostSession::zxid);
     let (mut undecided, now) = (std::mem::take(&mut recorded.undecided), Instant::now());
     for part in losses.chunks(SESSIONS_PER_LOCK) {
-        shared.journal.lock().add_losses_with(part, |session, group| {
+        history.journal.lock().add_losses_with(part, |session, group| {
             undecided.extend(parse_session(session).map(|session| (session, group, now)));
         });
     }
     undecided.retain(|&(session, group, added)| {
         let Some(evidence) = recorder.decided_evidence(session) else { return now - added < VERDICT_TIMEOUT };
-        shared.journal.lock().add_verdict(group, evidence.host_answers);
+        history.journal.lock().add_verdict(group, evidence.host_answers);
         false
     });
     *recorded = Recorded { changes, newest: ended.last().copied(), undecided };
@@ -107,27 +96,27 @@ pub(crate) struct RecoveryWatch {
 }
 
 impl RecoveryWatch {
-    pub(crate) fn run(&mut self, context: &Context) {
-        if !record(context) {
+    pub(crate) fn run(&mut self, history: &History) {
+        if !record(history) {
             *self = RecoveryWatch::default();
             return;
         }
-        self.next_listing = paced(self.next_listing, || self.count_znodes(context));
-        self.next_count = paced(self.next_count, || self.count_clients(context));
+        self.next_listing = paced(self.next_listing, || self.count_znodes(history));
+        self.next_count = paced(self.next_count, || self.count_clients(history));
         let now_ms = clock::wall_ms();
-        if record(context) {
-            context.api.journal.journal.lock().settle_losses(now_ms);
+        if record(history) {
+            history.journal.lock().settle_losses(now_ms);
         }
     }
 
-    fn count_znodes(&mut self, context: &Context) {
-        let journal = &context.api.journal.journal;
+    fn count_znodes(&mut self, history: &History) {
+        let journal = &history.journal;
         let parents = journal.lock().awaited_parents();
         self.listed.retain(|path, _| parents.contains(path));
         for path in parents {
             // Sessions may have been lost during the listing, and their znodes are missing from it.
-            if let Some((pzxid, listing)) = list(&path, self.listed.get(&path).copied(), context)
-                && record(context)
+            if let Some((pzxid, listing)) = list(&path, self.listed.get(&path).copied(), &history.server)
+                && record(history)
             {
                 journal.lock().count_znodes(&path, &listing);
                 self.listed.insert(path, pzxid);
@@ -135,16 +124,16 @@ impl RecoveryWatch {
         }
     }
 
-    fn count_clients(&mut self, context: &Context) {
-        let journal = &context.api.journal.journal;
+    fn count_clients(&mut self, history: &History) {
+        let journal = &history.journal;
         let Some(since_ms) = journal.lock().clients_awaited_since_ms() else { return };
         let (from_ms, until_ms) = (since_ms.max(self.counted_ms), clock::wall_ms() - SETTLED_MS);
         if from_ms >= until_ms {
             return;
         }
-        let Some(mut opened) = opened_sessions(from_ms, until_ms, context) else { return };
+        let Some(mut opened) = opened_sessions(from_ms, until_ms, &history.server) else { return };
         let query = PeerQuery::Opened { from_ms, until_ms };
-        for (_, reply) in query_each::<Vec<(i64, Client)>>(&context.server, &others(&context.server), &query)
+        for (_, reply) in query_each::<Vec<(i64, Client)>>(&history.server, &others(&history.server), &query)
         {
             match reply {
                 Ok(theirs) => opened.extend(theirs),
@@ -168,8 +157,8 @@ fn paced(next: Option<Instant>, work: impl FnOnce()) -> Option<Instant> {
 }
 
 /// Lists the children of a znode, and returns its `pzxid` too. Returns `None` if that is still `known`.
-fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Listing)> {
-    let tree = context.server.state.pin().ok()?;
+fn list(path: &str, known: Option<Zxid>, server: &ServerHandle) -> Option<(Zxid, Listing)> {
+    let tree = server.state.pin().ok()?;
     let (zxid, parent) =
         tree.read(|view| (view.zxid(), view.lookup(path).map(|parent| (parent, view.stat(parent))))).ok()?;
     let (pzxid, children) =
@@ -192,10 +181,10 @@ fn list(path: &str, known: Option<Zxid>, context: &Context) -> Option<(Zxid, Lis
 
 /// Returns the live sessions that this server opened after `from_ms` and until `until_ms`, with their times. Returns
 /// `None` if the server is stopping.
-pub(in super::super) fn opened_sessions(
+pub(crate) fn opened_sessions(
     from_ms: i64,
     until_ms: i64,
-    context: &Context,
+    server: &ServerHandle,
 ) -> Option<Vec<(i64, Client)>> {
     let new = |listed: Listed| {
         let opened_ms = listed.opened_ms.filter(|&at_ms| from_ms < at_ms && at_ms <= until_ms)?;
@@ -207,11 +196,8 @@ pub(in super::super) fn opened_sessions(
     };
     let (mut opened, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
     while let Some(first) = next.filter(|_| opened.len() < MAX_OPENED) {
-        let state = context.server.state.read().ok()?;
-        next = context
-            .server
-            .recorder
-            .live(&state, first, SESSIONS_PER_LOCK, |listed| opened.extend(new(listed)));
+        let state = server.state.read().ok()?;
+        next = server.recorder.live(&state, first, SESSIONS_PER_LOCK, |listed| opened.extend(new(listed)));
     }
     Some(opened)
 }

@@ -31,7 +31,7 @@ use crate::reports::{
     ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
     SessionDeadline, SessionReport, Sessions, Summary,
 };
-use crate::state_reader::{StateReader, Stopping};
+use crate::state_reader::{Replaced, StateReader, Stopping};
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,20 +45,28 @@ const CONNECTIONS_PER_STEP: usize = 4_096;
 /// The lines of a session and of its connection in `dump`.
 const DUMPED_SESSION_BYTES: u64 = 128;
 
-pub(crate) enum DumpError {
+/// The reason why a long query of the state was given up.
+pub(crate) enum QueryError {
     Stopping,
+    Replaced,
     NoMemory(NoMemory),
 }
 
-impl From<Stopping> for DumpError {
-    fn from(_: Stopping) -> DumpError {
-        DumpError::Stopping
+impl From<Stopping> for QueryError {
+    fn from(_: Stopping) -> QueryError {
+        QueryError::Stopping
     }
 }
 
-impl From<NoMemory> for DumpError {
-    fn from(error: NoMemory) -> DumpError {
-        DumpError::NoMemory(error)
+impl From<Replaced> for QueryError {
+    fn from(_: Replaced) -> QueryError {
+        QueryError::Replaced
+    }
+}
+
+impl From<NoMemory> for QueryError {
+    fn from(error: NoMemory) -> QueryError {
+        QueryError::NoMemory(error)
     }
 }
 
@@ -244,7 +252,7 @@ impl ServerHandle {
     }
 
     /// Formats the report under a permit that covers the response.
-    pub(crate) fn dump<T>(&self, format: impl FnOnce(DumpReport) -> T) -> Result<T, DumpError> {
+    pub(crate) fn dump<T>(&self, format: impl FnOnce(DumpReport) -> T) -> Result<T, QueryError> {
         let permit = self.permit();
         let (now, wall_ms) = (clock::now(), clock::wall_ms() as u64);
         let sessions = match self.metrics.mode() {

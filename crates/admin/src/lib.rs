@@ -15,4 +15,5 @@ mod placement;
 pub mod reports;
 pub mod state_reader;
 pub mod supervision;
+mod views;
 mod watch_scan;

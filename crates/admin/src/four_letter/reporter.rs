@@ -15,7 +15,7 @@ use super::text_stream::TextStream;
 use super::{Environment, Memory};
 use crate::demand::{Demand, refusal};
 use crate::four_letter;
-use crate::handle::{DumpError, ServerHandle};
+use crate::handle::{QueryError, ServerHandle};
 use crate::health::notes::{lines_notice, server_report};
 use crate::health::unavailability::Unavailability;
 use crate::watch_scan::{self, Workers};
@@ -189,8 +189,8 @@ impl Reporter {
             Word::Crst => four_letter::CONNECTION_STATS_RESET.to_owned(),
             Word::Dirs => four_letter::dirs(&server.data_sizes()),
             Word::Dump => server.dump(four_letter::dump).unwrap_or_else(|error| match error {
-                DumpError::Stopping => four_letter::NOT_SERVING.to_owned(),
-                DumpError::NoMemory(error) => refusal(error) + "\n",
+                QueryError::Stopping | QueryError::Replaced => four_letter::NOT_SERVING.to_owned(),
+                QueryError::NoMemory(error) => refusal(error) + "\n",
             }),
             Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
             Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),

@@ -8,15 +8,21 @@ use ostler_engine::{AuthSettings, peer_id};
 use ostler_types::AuthId;
 use tokio::sync::Semaphore;
 
-use super::api::{Api, Policy};
+use super::api::Policy;
 use super::{Client, forwarded};
 use crate::credentials::Credentials;
 use crate::handle::ServerHandle;
+use crate::health::overview::Overview;
 use crate::history::History;
 use crate::next_start::NextStart;
+use crate::views::Caches;
+use crate::views::reconfigurations::Reconfigurations;
+
+/// Maximum concurrent connections to the admin port. A browser opens six.
+pub const ADMIN_CONNECTIONS: usize = 64;
 
 /// Maximum number of blocking queries that run concurrently. Further queries wait.
-pub(super) const MAX_BLOCKING_QUERIES: usize = 8;
+const MAX_BLOCKING_QUERIES: usize = 8;
 
 /// Maximum number of responses that are streamed from a blocking thread. Further ones wait for a limited time.
 pub(super) const MAX_STREAMS: usize = 2;
@@ -29,12 +35,18 @@ pub struct Context {
     pub server: Arc<ServerHandle>,
     pub history: Arc<History>,
     pub next_start: Arc<NextStart>,
-    pub(crate) api: Api,
+    pub(super) caches: Caches,
+    pub(super) reconfigurations: Reconfigurations,
     pub(super) credentials: Arc<Credentials>,
     pub(super) policy: Policy,
     query_permits: Arc<Semaphore>,
     scrape_permit: Arc<Semaphore>,
     pub(super) stream_permits: Arc<Semaphore>,
+    /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
+    /// metrics and health checks.
+    pub(super) api_permits: Arc<Semaphore>,
+    /// Limits the requests that wait for changes to half of the connections. The others stay available for probes and metrics.
+    pub(super) follower_permits: Semaphore,
 }
 
 impl Context {
@@ -44,13 +56,20 @@ impl Context {
             history: Arc::new(History::new(server.clone())),
             next_start: Arc::new(NextStart::new(server.clone(), credentials.clone())),
             server,
-            api: Api::default(),
+            caches: Caches::new(),
+            reconfigurations: Reconfigurations::default(),
             credentials,
             policy,
             query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
             scrape_permit: Arc::new(Semaphore::new(1)),
             stream_permits: Arc::new(Semaphore::new(MAX_STREAMS)),
+            api_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
+            follower_permits: Semaphore::new(ADMIN_CONNECTIONS / 2),
         }
+    }
+
+    pub(super) fn overview(&self) -> Arc<Overview> {
+        self.caches.overview.get(|| Overview::gather(&self.server, &self.history.journal))
     }
 
     pub(super) fn client_address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {

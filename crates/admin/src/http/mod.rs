@@ -36,7 +36,7 @@ use std::time::Duration;
 use ostler_config::AdminConfig;
 use ostler_platform::startup::StartupStatus;
 
-pub use context::{Context, ContextSlot};
+pub use context::{ADMIN_CONNECTIONS, Context, ContextSlot};
 pub use https::Https;
 pub use local::{LocalSocket, local_routes};
 pub use request::{Client, Request};
@@ -46,8 +46,6 @@ pub(crate) use routes::starting;
 pub use server::{HttpServer, Limits};
 pub use session_api::SessionApi;
 
-/// Maximum concurrent connections to the admin port. A browser opens six.
-pub const ADMIN_CONNECTIONS: usize = 64;
 /// Maximum concurrent connections to the metrics port.
 pub const SCRAPERS: usize = 32;
 /// Limits of the metrics port. The timeout matches Prometheus's default scrape timeout.

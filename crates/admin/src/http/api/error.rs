@@ -8,6 +8,7 @@ use ostler_runtime::limits::memory::NoMemory;
 use ostler_types::ErrorCode;
 use serde_json::{Value, json};
 
+use crate::handle::QueryError;
 use crate::http::{Response, reply};
 use crate::state_reader::{Replaced, Stopping};
 
@@ -40,6 +41,16 @@ impl From<NoMemory> for ApiError {
     fn from(error: NoMemory) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_room", error.to_string(), NoMemory::REMEDY)
             .retry_after(1)
+    }
+}
+
+impl From<QueryError> for ApiError {
+    fn from(error: QueryError) -> ApiError {
+        match error {
+            QueryError::Stopping => Stopping.into(),
+            QueryError::Replaced => Replaced.into(),
+            QueryError::NoMemory(error) => error.into(),
+        }
     }
 }
 

@@ -79,12 +79,12 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let mut query = call.query();
     let (filter, limit) = (Filter::read(&mut query, clock::wall_ms())?, query.limit()?);
     query.finish()?;
-    let no_answer = context.api.synchronized.get(|| {
+    let no_answer = context.caches.synchronized.get(|| {
         let no_answer = synchronize(&context.history);
-        context.api.timeline.invalidate();
+        context.caches.timeline.invalidate();
         no_answer
     });
-    let all = context.api.timeline.get(|| Timeline::of(&context.history));
+    let all = context.caches.timeline.get(|| Timeline::of(&context.history));
     let sees_clients = caller.check(Need::Admin, context).is_ok();
     let shown = |event: &Event| if sees_clients { event.clone() } else { event.clone().without_clients() };
     let mut matching = all.events.iter().filter(|event| filter.matches(event));

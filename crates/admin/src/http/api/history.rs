@@ -6,5 +6,5 @@ use crate::http::Context;
 
 pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    ApiResponse::json(&*context.api.history.get(|| Charts::gather(&context.history)))
+    ApiResponse::json(&*context.caches.charts.get(|| Charts::gather(&context.history)))
 }

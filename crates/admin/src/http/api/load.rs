@@ -26,7 +26,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let mut query = call.query();
     let limit = query.limit()?;
     query.finish()?;
-    let servers = context.api.load.get(|| query_all(&context.server, &PeerQuery::Load, own(context)));
+    let servers = context.caches.load.get(|| query_all(&context.server, &PeerQuery::Load, own(context)));
     let mut load = Breakdown::merged(&servers.answers, limit);
     let active = std::mem::take(&mut load.tenants);
     let names = active.iter().filter_map(|row| row.origin.tenant.as_deref());

@@ -1,17 +1,14 @@
 //! `/api/v1/members`: the ensemble's membership, and reconfiguration.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use ostler_platform::clock;
 use ostler_tree::{Membership, PendingChange};
 use ostler_types::member::ServerSpec;
-use ostler_types::{ErrorCode, LogIndex, Perms, ServerId};
+use ostler_types::{ErrorCode, Perms, ServerId};
 use ostler_wire::Request;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::access::Need;
@@ -19,32 +16,15 @@ use super::caller::Caller;
 use super::error::{ApiError, Result};
 use super::local_session::Session;
 use super::{ApiResponse, Call};
-use crate::health::overview::{Member, Overview, Quorum};
+use crate::health::overview::{Member, Quorum};
 use crate::http::Context;
+use crate::views::reconfigurations::ReconfigOutcome;
 
 const CONFIG: &str = "/zookeeper/config";
 /// Time that a request waits for its reconfiguration before it returns 202. Most rejections arrive immediately.
 const RESPONSE_WAIT: Duration = Duration::from_secs(2);
 /// Timeout for a reconfiguration. A new server may have to fetch a large snapshot.
 const RECONFIG_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-
-/// Tracks the reconfigurations started over HTTP on this server.
-#[derive(Clone, Default)]
-pub(super) struct Reconfigurations(Arc<Mutex<ReconfigState>>);
-
-#[derive(Default)]
-struct ReconfigState {
-    last: Option<ReconfigOutcome>,
-    /// The log index of the pending reconfiguration, and the time at which this server first saw it.
-    seen: Option<(LogIndex, i64)>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct ReconfigOutcome {
-    ended_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<serde_json::Value>,
-}
 
 #[derive(Serialize)]
 struct Page<'a> {
@@ -123,36 +103,18 @@ fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option
     Some(Change { since_ms, text, joining, leaving })
 }
 
-impl Reconfigurations {
-    /// Returns the time at which the pending reconfiguration was first seen.
-    fn since_ms(&self, begun: Option<LogIndex>) -> i64 {
-        let (mut state, now_ms) = (self.0.lock(), clock::wall_ms());
-        match (begun, state.seen) {
-            (Some(begun), Some((seen, since_ms))) if seen == begun => since_ms,
-            (begun, _) => {
-                state.seen = begun.map(|begun| (begun, now_ms));
-                now_ms
-            }
-        }
-    }
-
-    fn ended(&self, error: Option<&ApiError>) {
-        let error = error.map(ApiError::json);
-        self.0.lock().last = Some(ReconfigOutcome { ended_ms: clock::wall_ms(), error });
-    }
-}
-
 pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     show(StatusCode::OK, caller, context)
 }
 
 fn show(status: StatusCode, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let overview = context.api.overview.get(|| Overview::gather(&context.server, &context.history.journal));
+    let overview = context.overview();
     let why_not = why_not(caller, context);
-    let last_change = context.api.changes.0.lock().last.clone();
+    let last_change = context.reconfigurations.last();
     let membership = &context.server.state.membership();
-    let since_ms = context.api.changes.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
+    let since_ms =
+        context.reconfigurations.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
     let lines = membership.by_id(&membership.members);
     let line = |id: i64| {
         lines.iter().find(|(known, _)| known.get() == id).map(|(_, member)| member.spec.to_string())
@@ -289,7 +251,7 @@ pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         config_id = if config_id == -1 { membership.version.0 } else { config_id };
     }
     let mut session = Session::open(caller, &context.server)?;
-    let changes = context.api.changes.clone();
+    let changes = context.reconfigurations.clone();
     let (sender, end) = channel();
     let work = move || {
         let request = Request::Reconfig {
@@ -303,7 +265,7 @@ pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<Api
             Ok(Err(code)) => Some(refused(code)),
             Err(error) => Some(ApiError::unknown(error)),
         };
-        changes.ended(error.as_ref());
+        changes.ended(error.as_ref().map(ApiError::json));
         // The HTTP request may already have returned.
         let _ = sender.send(error);
     };
@@ -311,7 +273,7 @@ pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(isolated);
     spawned.map_err(|error| ApiError::not_serving(format!("Failed to start the change: {error}.")))?;
     let ended = end.recv_timeout(RESPONSE_WAIT);
-    context.api.overview.invalidate();
+    context.caches.overview.invalidate();
     match ended {
         Ok(Some(error)) => Err(error),
         Ok(None) => show(StatusCode::OK, caller, context),
@@ -325,6 +287,8 @@ pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<Api
 mod tests {
     use ostler_tree::{Member as TreeMember, PendingReconfig};
     use ostler_types::{Generation, Sequence, SessionId, Slot, WriteId, Zxid};
+
+    use ostler_types::LogIndex;
 
     use super::*;
 

@@ -13,7 +13,6 @@
 
 mod access;
 mod audit;
-mod cache;
 mod caller;
 mod connections;
 mod cross_site;
@@ -32,13 +31,11 @@ mod query;
 pub(super) mod relay;
 mod servers;
 mod sessions;
-mod subtree_sizes;
 mod tenants;
 mod tree;
 
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue, SET_COOKIE};
@@ -46,18 +43,11 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
 
-use self::cache::Cached;
 use self::error::Result;
 use self::query::Query;
 use crate::demand::Demand;
-use crate::health::overview::Overview;
-use crate::history::charts::Charts;
-use crate::history::timeline::Timeline;
-use crate::http::context::MAX_BLOCKING_QUERIES;
 use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
-use crate::peer_query;
 
 pub(crate) use self::access::admit;
 pub use self::access::{Need, Policy};
@@ -169,7 +159,7 @@ async fn serve(
     // Base64 expands znode data by a third, and JSON escaping can expand text several times.
     let limit = context.server.config.requests.max_frame_bytes.get() as usize * 2 + BODY_OVERHEAD;
     let body = request.body(limit).await.map_err(|refusal| body_error(&refusal, limit));
-    let permit = context.api.permits.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let permit = context.api_permits.clone().acquire_owned().await.expect("the semaphore is never closed");
     let work = move |context: &Context| {
         let (_permit, Request { parts, client, .. }) = (permit, request);
         let call = Call { parts, client, body: body? };
@@ -207,54 +197,6 @@ fn body_error(refusal: &Response, limit: usize) -> ApiError {
             "The request body is malformed or timed out.",
             "Retry the request.",
         ),
-    }
-}
-
-/// State and caches that the API keeps between requests.
-pub struct Api {
-    /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
-    /// metrics and health checks.
-    permits: Arc<Semaphore>,
-    /// Limits the requests that wait for changes.
-    followers: Semaphore,
-
-    changes: members::Reconfigurations,
-    counts: hot::RequestCounts,
-    overview: Cached<Overview>,
-    history: Cached<Charts>,
-    /// The peers that did not contribute to the last update of the journal for `timeline`.
-    synchronized: Cached<Vec<peer_query::NoAnswer>>,
-    timeline: Cached<Timeline>,
-    details: Cached<servers::Details>,
-    sessions: Cached<sessions::EnsembleSessions>,
-    losses: Cached<losses::EnsembleLosses>,
-    hot: Cached<hot::EnsembleLoad>,
-    load: Cached<peer_query::Replies<ostler_diagnosis::load::Breakdown>>,
-    watched: Cached<Vec<hot::Watched>>,
-    sizes: Cached<subtree_sizes::Sizes>,
-}
-
-impl Default for Api {
-    fn default() -> Api {
-        let seconds = Duration::from_secs;
-        Api {
-            permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
-            followers: Semaphore::new(tree::change_history::MAX_FOLLOWERS),
-
-            changes: members::Reconfigurations::default(),
-            counts: hot::RequestCounts::default(),
-            overview: Cached::fixed(seconds(1)),
-            history: Cached::fixed(seconds(2)),
-            synchronized: Cached::fixed(seconds(1)),
-            timeline: Cached::new(seconds(1)),
-            details: Cached::new(seconds(1)),
-            sessions: Cached::new(seconds(1)),
-            losses: Cached::new(seconds(2)),
-            hot: Cached::new(seconds(2)),
-            load: Cached::fixed(seconds(1)),
-            watched: Cached::new(seconds(30)),
-            sizes: Cached::new(seconds(60)),
-        }
     }
 }
 

@@ -19,7 +19,7 @@ struct Page<'a> {
 
 pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    let overview = &*context.api.overview.get(|| Overview::gather(&context.server, &context.history.journal));
+    let overview = &*context.overview();
     ApiResponse::json(&Page { overview, limits: shown(&overview.limits, caller, context) })
 }
 

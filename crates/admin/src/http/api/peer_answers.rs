@@ -6,8 +6,7 @@ use hyper::body::Bytes;
 use ostler_peers::Peers;
 use serde::Serialize;
 
-use super::servers::Details;
-use super::{connections, hot, load, losses, relay, sessions, tree};
+use super::{connections, load, relay, sessions, tree};
 use crate::demand::RECORD_BYTES;
 use crate::health::member_status::MemberStatus;
 use crate::history::charts::Series;
@@ -15,6 +14,8 @@ use crate::history::exchange;
 use crate::history::lost_sessions::opened_sessions;
 use crate::http::Context;
 use crate::peer_query::{NO_MEMORY, PeerQuery, STOPPING};
+use crate::views::losses;
+use crate::views::sessions::ServerSessions;
 
 /// Handles a query from another server and returns the encoded reply.
 pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
@@ -25,16 +26,16 @@ pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         PeerQuery::Account => serde_json::to_vec(&MemberStatus::own(&context.server)),
         PeerQuery::History => serde_json::to_vec(&Series::own(&context.history)),
         PeerQuery::Sessions => {
-            let all = sessions::ServerSessions::gather(i64::MIN, usize::MAX, context);
+            let all = ServerSessions::gather(i64::MIN, usize::MAX, &context.server);
             unless_stopping(all.ok().map(|all| all.sessions))
         }
         PeerQuery::SessionsFrom { first, limit } => {
             let limit = permit.take_up_to(RECORD_BYTES.saturating_mul(limit as u64)) / RECORD_BYTES;
-            unless_stopping(sessions::ServerSessions::gather(first, limit as usize, context).ok())
+            unless_stopping(ServerSessions::gather(first, limit as usize, &context.server).ok())
         }
         PeerQuery::Session(id) => Ok(sessions::record_of(&id, context)),
-        PeerQuery::Losses => serde_json::to_vec(&losses::own(context)),
-        PeerQuery::Hot => serde_json::to_vec(&hot::ServerLoad::gather(context)),
+        PeerQuery::Losses => serde_json::to_vec(&losses::own(&context.server)),
+        PeerQuery::Hot => serde_json::to_vec(&context.caches.own_load(&context.server)),
         PeerQuery::Load => serde_json::to_vec(&load::own(context)),
         PeerQuery::Watchers(path) => serde_json::to_vec(&tree::watchers::local(&path, context)),
         PeerQuery::Journal(cursors) => serde_json::to_vec(&exchange::answer(&cursors, &context.history)),
@@ -45,7 +46,7 @@ pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
         PeerQuery::Opened { from_ms, until_ms } => {
             unless_stopping(opened_sessions(from_ms, until_ms, &context.server))
         }
-        PeerQuery::Details => serde_json::to_vec(&Details::own(context)),
+        PeerQuery::Details => serde_json::to_vec(&context.caches.own_details(&context.server)),
         PeerQuery::Connections => unless_stopping(connections::own(context).ok()),
         PeerQuery::Disconnect(disconnect) => serde_json::to_vec(&disconnect.execute(context)),
         PeerQuery::Placement(request) => serde_json::to_vec(&context.server.execute(request)),

@@ -1,17 +1,14 @@
 //! `/api/v1/sessions`: the ensemble's sessions, filtered, sorted and paginated on this server, and the details of one
 //! session.
 
-mod by_path;
-mod ensemble;
-
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
 use ostler_diagnosis::{
-    Cause, Circumstances, ClientAddress, Diagnosis, Event, Finding, FullRecord, Life, Listed, PathMatch,
-    Record, State, diagnose, diagnose_with, timeline,
+    Circumstances, ClientAddress, Diagnosis, Event, Finding, FullRecord, Life, Listed, PathMatch, State,
+    diagnose_with, timeline,
 };
 use ostler_engine::{parse_session, record_json};
 use ostler_types::SessionId;
@@ -27,8 +24,8 @@ use super::{ApiResponse, Call};
 use crate::demand::RECORD_BYTES;
 use crate::http::Context;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
-
-pub(super) use ensemble::{EnsembleSessions, ServerSessions};
+use crate::views::sessions::EnsembleSessions;
+use crate::views::sessions_by_path;
 
 /// Maximum number of ephemeral paths listed for a live session.
 const MAX_EPHEMERAL_PATHS: usize = 10;
@@ -40,7 +37,7 @@ struct Filter {
     state: Option<State>,
     causes: Vec<String>,
     text: Option<String>,
-    /// Applied by [`by_path::find`].
+    /// Applied by [`sessions_by_path::find`].
     path: Option<String>,
     server: Option<i64>,
     addresses: Vec<ClientAddress>,
@@ -220,19 +217,19 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     let (limit, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
     if is_whole {
-        context.api.sessions.invalidate();
+        context.caches.sessions.invalidate();
     }
-    let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
+    let all = context.caches.sessions.try_get(|| EnsembleSessions::gather(&context.server))?;
     let mut unsearched = Vec::new();
     let found = filter
         .path
         .as_ref()
-        .map(|path| by_path::find(path, &all.ended_elsewhere, &mut unsearched, context))
+        .map(|path| sessions_by_path::find(path, &all.ended_elsewhere, &mut unsearched, &context.server))
         .transpose()?;
     let (offset, limit) = if is_whole { (0, usize::MAX) } else { (offset, limit) };
     let mut first = FirstRows { order, limit: limit.saturating_add(offset), rows: BTreeMap::new() };
     let (permit, mut total) = (context.server.permit(), 0);
-    let mut no_answer = all.for_each(context, |listed| {
+    let mut no_answer = all.for_each(&context.server, |listed| {
         if found.as_ref().is_none_or(|found| found.contains_key(&listed.session)) && filter.matches(listed) {
             if !first.is_full() {
                 permit.take(RECORD_BYTES)?;
@@ -342,10 +339,10 @@ pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context)
 }
 
 fn findings_about(session: &str, context: &Context) -> Result<Vec<Finding>> {
-    let all = context.api.sessions.try_get(|| EnsembleSessions::gather(context))?;
+    let all = context.caches.sessions.try_get(|| EnsembleSessions::gather(&context.server))?;
     let mut findings = Vec::new();
     if !all.findings.is_empty() {
-        all.for_each(context, |listed| {
+        all.for_each(&context.server, |listed| {
             if listed.session == session {
                 findings.extend(all.findings.iter().filter(|finding| finding.concerns(listed)).cloned());
             }
@@ -375,17 +372,10 @@ pub(super) fn end(id: &str, caller: &Caller, context: &Context) -> Result<ApiRes
         }
         ended => {
             ended?;
-            context.api.sessions.invalidate();
+            context.caches.sessions.invalidate();
             ApiResponse::json(&json!({ "ended": session.to_string() }))
         }
     }
-}
-
-/// Diagnoses why a session ended, using only this server's record.
-pub(super) fn cause(session: SessionId, record: Record) -> Option<(Life, Cause)> {
-    let life = Life::of(session.to_string(), vec![record])?;
-    let cause = diagnose(&life).cause;
-    Some((life, cause))
 }
 
 #[cfg(test)]

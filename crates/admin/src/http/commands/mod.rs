@@ -28,7 +28,7 @@ use super::response::plain;
 use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::demand::{self, Demand};
 use crate::four_letter;
-use crate::handle::{DumpError, ServerHandle};
+use crate::handle::{QueryError, ServerHandle};
 use crate::http::api::{ApiError, Need};
 
 /// Time for which a list waits for the end of others. A four-letter word waits as long for a client that does not read.
@@ -105,8 +105,8 @@ static COMMANDS: [Command; 28] = [
     }),
     report(&["dump"], Need::Restricted(Word::Dump), Demand::Sessions, |server, name, _| {
         server.dump(|report| answer(name, clients::dump(report))).unwrap_or_else(|error| match error {
-            DumpError::Stopping => not_serving(name),
-            DumpError::NoMemory(error) => no_memory(name, error),
+            QueryError::Stopping | QueryError::Replaced => not_serving(name),
+            QueryError::NoMemory(error) => no_memory(name, error),
         })
     }),
     always_available(

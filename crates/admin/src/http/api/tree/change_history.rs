@@ -12,10 +12,8 @@ use serde_json::{Value, json};
 use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
 use super::super::{ApiResponse, Call};
-use crate::http::{ADMIN_CONNECTIONS, Context, Response};
+use crate::http::{Context, Response};
 
-/// Maximum number of requests that wait for changes. The other HTTP connections stay available for probes and metrics.
-pub(in super::super) const MAX_FOLLOWERS: usize = ADMIN_CONNECTIONS / 2;
 /// Maximum of `wait_ms`, below the timeouts of common proxies.
 const MAX_WAIT_MS: u64 = 30_000;
 /// Interval at which a waiting request reads the history.
@@ -71,12 +69,12 @@ pub(in super::super) async fn wait(mut response: Response, context: &Arc<Context
     if response.extensions().get::<Search>().is_none() {
         return response;
     }
-    let Ok(_follower) = context.api.followers.try_acquire() else {
+    let Ok(_follower) = context.follower_permits.try_acquire() else {
         return ApiError::not_serving("Too many requests are waiting for changes on this server.").response();
     };
     while let Some(search) = response.extensions_mut().remove::<Search>() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let _permit = context.api.permits.acquire().await.expect("the semaphore is never closed");
+        let _permit = context.api_permits.acquire().await.expect("the semaphore is never closed");
         let result = context.run_blocking(|context| search.respond(context)).await;
         response = result.map_or_else(|error| error.response(), |ApiResponse(response)| response);
     }

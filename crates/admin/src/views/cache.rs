@@ -12,7 +12,7 @@ const COST_FACTOR: u32 = 100;
 const MAX_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A single cached value that is recomputed on demand after it expires.
-pub(super) struct Cached<T> {
+pub(crate) struct Cached<T> {
     /// Minimum lifetime of a value.
     min_lifetime: Duration,
     max_lifetime: Duration,
@@ -25,23 +25,23 @@ struct Entry<T> {
 }
 
 impl<T> Cached<T> {
-    pub(super) fn new(min_lifetime: Duration) -> Cached<T> {
+    pub(crate) fn new(min_lifetime: Duration) -> Cached<T> {
         Cached { min_lifetime, max_lifetime: MAX_LIFETIME.max(min_lifetime), entry: Mutex::new(None) }
     }
 
     /// Returns a cache for a cheap value that is slow only while a peer does not respond, when it must stay current.
-    pub(super) fn fixed(lifetime: Duration) -> Cached<T> {
+    pub(crate) fn fixed(lifetime: Duration) -> Cached<T> {
         Cached { max_lifetime: lifetime, ..Cached::new(lifetime) }
     }
 
     /// Returns the cached value, recomputing it if it has expired. Concurrent callers wait for that computation.
-    pub(super) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
+    pub(crate) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
         let Ok(value) = self.try_get(|| Ok::<T, Infallible>(compute()));
         value
     }
 
     /// Like [`get`](Self::get). An error is not cached.
-    pub(super) fn try_get<E>(&self, compute: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
+    pub(crate) fn try_get<E>(&self, compute: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E> {
         let mut entry = self.entry.lock();
         let began = Instant::now();
         if let Some(Entry { until, value }) = &*entry
@@ -62,7 +62,7 @@ impl<T> Cached<T> {
     }
 
     /// Discards the cached value, so that a client sees its own write in the next response.
-    pub(super) fn invalidate(&self) {
+    pub(crate) fn invalidate(&self) {
         *self.entry.lock() = None;
     }
 }

@@ -4,16 +4,15 @@ use ostler_platform::clock;
 use ostler_tree::{SubtreeSize, SubtreeSizes};
 use serde::Serialize;
 
-use super::Result;
 use crate::demand::TEXT_COPIES;
-use crate::handle::ServerHandle;
+use crate::handle::{QueryError, ServerHandle};
 
 const MAX_SUBTREES: usize = 500;
 /// Allowance for the old versions that writes keep for the pin during one step of the scan.
 const STEP_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Sizes {
+pub(crate) struct Sizes {
     at_ms: i64,
     subtrees: Vec<Subtree>,
 }
@@ -26,7 +25,7 @@ struct Subtree {
 }
 
 impl Sizes {
-    pub(super) fn measure(server: &ServerHandle) -> Result<Sizes> {
+    pub(crate) fn measure(server: &ServerHandle) -> Result<Sizes, QueryError> {
         let (permit, tree) = (server.permit(), server.state.pin()?);
         let mut sizes = tree.read(|view| SubtreeSizes::new(view, MAX_SUBTREES))?;
         while tree.read(|view| sizes.step(view))? {
@@ -39,10 +38,13 @@ impl Sizes {
             permit.take(TEXT_COPIES * path.len() as u64)?;
             Ok(Subtree { path, znodes, bytes })
         };
-        Ok(Sizes { at_ms: clock::wall_ms(), subtrees: sizes.finish().map(subtree).collect::<Result<_>>()? })
+        Ok(Sizes {
+            at_ms: clock::wall_ms(),
+            subtrees: sizes.finish().map(subtree).collect::<Result<_, QueryError>>()?,
+        })
     }
 
-    pub(super) fn first(&self, limit: usize) -> Sizes {
+    pub(crate) fn first(&self, limit: usize) -> Sizes {
         Sizes { at_ms: self.at_ms, subtrees: self.subtrees.iter().take(limit).cloned().collect() }
     }
 }

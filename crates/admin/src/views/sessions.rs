@@ -10,8 +10,7 @@ use ostler_types::SessionId;
 use serde::{Deserialize, Serialize};
 
 use crate::demand::{Demand, RECORD_BYTES};
-use crate::http::Context;
-use crate::http::api::error::Result;
+use crate::handle::{QueryError, ServerHandle};
 use crate::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
 
 /// Number of sessions visited per lock acquisition.
@@ -21,12 +20,12 @@ const FINDING_BYTES: u64 = 16;
 
 /// The merged session lists of all servers.
 pub(crate) struct EnsembleSessions {
-    pub(super) now_ms: i64,
+    pub(crate) now_ms: i64,
     /// Kept only if memory is ample.
     sessions: Option<Vec<Listed>>,
     /// Ended sessions with ephemerals that only other servers have recorded, newest first.
-    pub(super) ended_elsewhere: Vec<String>,
-    pub(super) findings: Vec<Finding>,
+    pub(crate) ended_elsewhere: Vec<String>,
+    pub(crate) findings: Vec<Finding>,
     no_answer: Vec<NoAnswer>,
 }
 
@@ -39,12 +38,12 @@ pub(crate) struct ServerSessions {
 }
 
 impl EnsembleSessions {
-    pub(super) fn gather(context: &Context) -> Result<EnsembleSessions> {
-        let (server, permit) = (&context.server, context.server.permit());
+    pub(crate) fn gather(server: &ServerHandle) -> Result<EnsembleSessions, QueryError> {
+        let permit = server.permit();
         let for_list = server.resources.memory().permit(Purpose::Background);
         let mut sessions = for_list.take(server.bytes_of(Demand::OwnRecords)).is_ok().then(Vec::new);
         let (mut findings, mut elsewhere) = (FindingsBuilder::default(), Vec::new());
-        let no_answer = scan(context, |listed, has_deleted_here| {
+        let no_answer = scan(server, |listed, has_deleted_here| {
             permit.take(if listed.trouble.is_some() { RECORD_BYTES } else { FINDING_BYTES })?;
             findings.add(&listed);
             if has_deleted(&listed) && !has_deleted_here {
@@ -70,22 +69,26 @@ impl EnsembleSessions {
     }
 
     /// Visits each session once, and returns the servers that did not answer. Asks all servers again if the list was not kept.
-    pub(super) fn for_each(
+    pub(crate) fn for_each(
         &self,
-        context: &Context,
-        mut visit: impl FnMut(&Listed) -> Result<()>,
-    ) -> Result<Vec<NoAnswer>> {
+        server: &ServerHandle,
+        mut visit: impl FnMut(&Listed) -> Result<(), QueryError>,
+    ) -> Result<Vec<NoAnswer>, QueryError> {
         match &self.sessions {
             Some(sessions) => sessions.iter().try_for_each(visit).map(|()| self.no_answer.clone()),
-            None => scan(context, |listed, _| visit(&listed)),
+            None => scan(server, |listed, _| visit(&listed)),
         }
     }
 }
 
 impl ServerSessions {
     /// Returns about `limit` sessions, starting at the id `first`. One that ends meanwhile may be listed twice.
-    pub(crate) fn gather(first: i64, limit: usize, context: &Context) -> Result<ServerSessions> {
-        let (recorder, state) = (&context.server.recorder, &context.server.state);
+    pub(crate) fn gather(
+        first: i64,
+        limit: usize,
+        server: &ServerHandle,
+    ) -> Result<ServerSessions, QueryError> {
+        let (recorder, state) = (&server.recorder, &server.state);
         let mut sessions = Vec::new();
         let mut next = Some(SessionId(first));
         while let Some(from) = next.filter(|_| sessions.len() < limit) {
@@ -106,19 +109,22 @@ impl ServerSessions {
 }
 
 /// Visits the merged entry of each session, and tells whether this server's own entry [`has_deleted`] ephemerals.
-fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) -> Result<Vec<NoAnswer>> {
-    let (mut peers, mut no_answer) = (others(&context.server), Vec::new());
-    let permit = context.server.permit();
+fn scan(
+    server: &ServerHandle,
+    mut visit: impl FnMut(Listed, bool) -> Result<(), QueryError>,
+) -> Result<Vec<NoAnswer>, QueryError> {
+    let (mut peers, mut no_answer) = (others(server), Vec::new());
+    let permit = server.permit();
     // The allowance is for sessions that are opened meanwhile, or that this server has missed.
-    let bytes = permit.take_up_to(context.server.bytes_of(Demand::AllRecords) + (1 << 20));
+    let bytes = permit.take_up_to(server.bytes_of(Demand::AllRecords) + (1 << 20));
     let limit = ((bytes / RECORD_BYTES) as usize / (peers.len() + 1)).max(1);
     // Releases before 0.6.0 send only their whole list.
     let mut whole_lists: Vec<Listed> = Vec::new();
     let mut next = Some(i64::MIN);
     while let Some(first) = next {
-        let mut parts = vec![ServerSessions::gather(first, limit, context)?];
+        let mut parts = vec![ServerSessions::gather(first, limit, server)?];
         let (mut earlier, mut failures) = (Vec::new(), Vec::new());
-        let replies = query_each(&context.server, &peers, &PeerQuery::SessionsFrom { first, limit });
+        let replies = query_each(server, &peers, &PeerQuery::SessionsFrom { first, limit });
         for (peer, (server, reply)) in std::mem::take(&mut peers).into_iter().zip(replies) {
             match reply {
                 Ok(part) => {
@@ -129,9 +135,9 @@ fn scan(context: &Context, mut visit: impl FnMut(Listed, bool) -> Result<()>) ->
                 Err(failure) => failures.push((server, failure)),
             }
         }
-        let for_lists = context.server.permit();
-        for_lists.take(context.server.bytes_of(Demand::OwnRecords) * earlier.len() as u64)?;
-        for (server, reply) in query_each::<Vec<Listed>>(&context.server, &earlier, &PeerQuery::Sessions) {
+        let for_lists = server.permit();
+        for_lists.take(server.bytes_of(Demand::OwnRecords) * earlier.len() as u64)?;
+        for (server, reply) in query_each::<Vec<Listed>>(server, &earlier, &PeerQuery::Sessions) {
             match reply {
                 Ok(list) => whole_lists.extend(list.into_iter().filter(|listed| id_of(listed) >= first)),
                 Err(failure) => failures.push((server, failure)),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ostler_diagnosis::{PathMatch, Record};
 use ostler_types::SessionId;
 
-use crate::http::Context;
+use crate::handle::ServerHandle;
 use crate::peer_query::{NoAnswer, PeerQuery, query_all};
 use crate::state_reader::Stopping;
 
@@ -15,17 +15,17 @@ const PEER_SEARCH: Duration = Duration::from_secs(2);
 
 /// Returns the matches by session id. The records of `ended_elsewhere` are fetched from the other servers; if that
 /// takes too long, `no_answer` says so.
-pub(super) fn find(
+pub(crate) fn find(
     path: &str,
     ended_elsewhere: &[String],
     no_answer: &mut Vec<NoAnswer>,
-    context: &Context,
+    server: &ServerHandle,
 ) -> Result<HashMap<String, PathMatch>, Stopping> {
     let deleted = |record: Record| PathMatch::deleted_by(&record.end?, path);
-    let ended = context.server.recorder.ended_with_path(path).into_iter();
-    let ended = ended
-        .filter_map(|(session, _)| Some((session, deleted(context.server.session_record(session)?.record)?)));
-    let all = owners(path, context)?.into_iter().chain(ended);
+    let ended = server.recorder.ended_with_path(path).into_iter();
+    let ended =
+        ended.filter_map(|(session, _)| Some((session, deleted(server.session_record(session)?.record)?)));
+    let all = owners(path, server)?.into_iter().chain(ended);
     let mut found: HashMap<_, _> = all.map(|(session, found)| (session.to_string(), found)).collect();
     let began = Instant::now();
     for (searched, session) in ended_elsewhere.iter().enumerate() {
@@ -33,26 +33,25 @@ pub(super) fn find(
             let left = ended_elsewhere.len() - searched;
             let error =
                 format!("{left} sessions that ended while it was down were not searched; ask another server");
-            no_answer.push(NoAnswer { server: context.server.server_id(), error });
+            no_answer.push(NoAnswer { server: server.server_id(), error });
             break;
         }
-        let records =
-            query_all::<Option<Record>>(&context.server, &PeerQuery::Session(session.clone()), None).answers;
+        let records = query_all::<Option<Record>>(server, &PeerQuery::Session(session.clone()), None).answers;
         found.extend(records.into_iter().flatten().find_map(deleted).map(|it| (session.clone(), it)));
     }
     Ok(found)
 }
 
 /// Returns the live sessions with an ephemeral at or below `path`.
-fn owners(path: &str, context: &Context) -> Result<Vec<(SessionId, PathMatch)>, Stopping> {
-    let state = &context.server.state;
+fn owners(path: &str, server: &ServerHandle) -> Result<Vec<(SessionId, PathMatch)>, Stopping> {
+    let state = &server.state;
     if state.read()?.lookup(path).is_none() {
         return Ok(Vec::new());
     }
     let mut matched = Vec::new();
-    for session in context.server.ephemeral_owners()? {
+    for session in server.ephemeral_owners()? {
         let mut first: Option<PathMatch> = None;
-        for part in context.server.ephemerals_of(session) {
+        for part in server.ephemerals_of(session) {
             let mut paths = part?;
             paths.extend(first.map(|found| found.matched_path));
             paths.sort_unstable();

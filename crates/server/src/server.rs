@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use ostler_admin::four_letter::NotServingResponder;
 use ostler_admin::history::{HistoryThreads, StoppingHistory};
-use ostler_admin::http::api;
+use ostler_admin::http::{Policy, api};
 use ostler_admin::metrics::Metrics;
 use ostler_admin::supervision::Supervision;
 use ostler_config::ServerConfig;
@@ -350,7 +350,7 @@ impl Server {
         }
         let tls = handshakes.as_ref().map(|handshakes| handshakes.stats()).unwrap_or_default();
         let snapshots_sent = links.as_ref().map(|peers| peers.snapshots_sent()).unwrap_or_default();
-        let policy = api::Policy::new(&config, &ports.clients.ports()?, identity)?;
+        let policy = Policy::new(&config, &ports.clients.ports()?, identity)?;
         let reporting = Reporting::new(
             config,
             &shared,

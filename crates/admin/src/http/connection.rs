@@ -15,8 +15,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::TcpStream;
 
 use super::activity::{Activity, TrackedStream};
+use super::port::Port;
 use super::response::plain;
-use super::server::Port;
 use super::{Client, Https, Request, Response};
 
 /// Maximum size of a request head. A larger head gets status 431.

@@ -8,8 +8,8 @@ use ostler_engine::{AuthSettings, peer_id};
 use ostler_types::AuthId;
 use tokio::sync::Semaphore;
 
-use super::api::Policy;
-use super::{Client, forwarded};
+use super::Client;
+use super::access::{Caller, Denial, Need, Policy, forwarded};
 use crate::credentials::Credentials;
 use crate::handle::ServerHandle;
 use crate::health::overview::Overview;
@@ -70,6 +70,10 @@ impl Context {
 
     pub(super) fn overview(&self) -> Arc<Overview> {
         self.caches.overview.get(|| Overview::gather(&self.server, &self.history.journal))
+    }
+
+    pub(super) fn check(&self, need: Need, caller: &Caller) -> Result<(), Denial> {
+        self.policy.check(need, caller, &self.credentials.settings())
     }
 
     pub(super) fn client_address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {

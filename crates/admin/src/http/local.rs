@@ -20,7 +20,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 
 use super::activity::{Activity, TrackedStream};
-use super::server::{Listener, Port};
+use super::port::Port;
+use super::server::Listener;
 use super::{Client, Context, ContextSlot, HttpServer, LOCAL_LIMITS, Routes, api, connection, reply};
 
 /// The client ports stand between these two, so that a command finds the socket of the server that it was given.

@@ -12,19 +12,22 @@
 //! adds a handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
 //! `Routes::add_guarded`. Every page needs a row in `crates/server/src/server/access_tests/http.txt`.
 
+mod access;
 mod activity;
 pub mod api;
+mod authentication;
 mod body_budget;
 mod commands;
 mod connection;
 mod connection_slots;
 mod console;
 mod context;
-mod forwarded;
+mod error;
 mod health;
 mod https;
 mod local;
 mod metrics;
+mod port;
 mod request;
 mod response;
 mod routes;
@@ -36,14 +39,16 @@ use std::time::Duration;
 use ostler_config::AdminConfig;
 use ostler_platform::startup::StartupStatus;
 
+pub use access::{Need, Policy};
 pub use context::{ADMIN_CONNECTIONS, Context, ContextSlot};
 pub use https::Https;
 pub use local::{LocalSocket, local_routes};
+pub use port::Limits;
 pub use request::{Client, Request};
 pub(crate) use response::{Response, reply};
 pub use routes::Routes;
 pub(crate) use routes::starting;
-pub use server::{HttpServer, Limits};
+pub use server::HttpServer;
 pub use session_api::SessionApi;
 
 /// Maximum concurrent connections to the metrics port.

@@ -6,6 +6,8 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 
+pub(super) const JSON: &str = "application/json";
+
 /// The error that ends a body prematurely.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 /// A buffered or streamed body.

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use hyper::header::{ALLOW, CACHE_CONTROL, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, StatusCode};
 
+use super::access::{Caller, Need};
+use super::authentication::admit;
+use super::error::ApiError;
 use super::response::plain;
 use super::{Context, ContextSlot, Request, Response};
-use crate::http::api::{ApiError, Caller, Need, admit};
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 type Handler = Box<dyn Fn(Request) -> ResponseFuture + Send + Sync>;

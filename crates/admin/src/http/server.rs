@@ -15,33 +15,11 @@ use tokio::sync::oneshot;
 use super::activity::Activity;
 use super::body_budget::BodyBudget;
 use super::connection_slots::ConnectionSlots;
+use super::port::{Limits, Port};
 use super::{Https, Routes, connection};
 
 /// Delay after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Connection limits of a port.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Maximum concurrent connections. Further connections wait in the listen backlog.
-    pub(crate) connections: usize,
-    /// Idle timeout of a connection, suspended while its client waits for a response. Also the timeout for reading a
-    /// request head.
-    pub(crate) idle_timeout: Duration,
-    /// Whether HTTP keep-alive is enabled.
-    pub(crate) keep_alive: bool,
-}
-
-/// State shared by all connections of a port.
-pub(super) struct Port {
-    pub(super) routes: Routes,
-    pub(super) limits: Limits,
-    /// `None` if the port accepts only plain HTTP.
-    pub(super) https: Option<Arc<Https>>,
-    slots: Arc<ConnectionSlots>,
-    pub(super) replies: Arc<BodyBudget>,
-    pub(super) requests: Arc<BodyBudget>,
-}
 
 /// A listening socket.
 pub(super) trait Listener: Send + Sync + 'static {

@@ -12,8 +12,7 @@ mod words;
 
 use http_body_util::BodyExt as _;
 use hyper::Method;
-use ostler_admin::http::api::Need;
-use ostler_admin::http::{Client, Request, Routes, admin_routes};
+use ostler_admin::http::{Client, Need, Request, Routes, admin_routes};
 use ostler_config::{Overrides, Word, parse};
 use ostler_tls::Authority;
 use ostler_types::AuthId;

@@ -7,8 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use ostler_admin::four_letter::Reporter;
 use ostler_admin::handle::{ServerHandle, TRACE_MASK};
-use ostler_admin::http::Context;
-use ostler_admin::http::api::Policy;
+use ostler_admin::http::{Context, Policy};
 use ostler_admin::metrics::{Metrics, Sources};
 use ostler_admin::state_reader::StateReader;
 use ostler_config::ServerConfig;

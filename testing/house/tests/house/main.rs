@@ -1,6 +1,7 @@
 //! Checks the conventions of the repository: dependencies between crates, modules and libraries, the purity of some crates, sizes,
 //! and the references in documents and comments.
 
+mod admin;
 mod checkouts;
 mod modules;
 mod parsers;

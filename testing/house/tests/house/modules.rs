@@ -31,10 +31,10 @@ const HOLDS_LATER_STATE: [(&str, &[&str]); 3] = [
     ("request/decoder", &["read"]),
 ];
 
-type Imports = BTreeMap<String, BTreeSet<String>>;
+pub type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// The module path and the code of each source file of a crate, without tests.
-fn modules_of(name: &str) -> Vec<(Vec<String>, String)> {
+pub fn modules_of(name: &str) -> Vec<(Vec<String>, String)> {
     let source = crate_directory(name).join("src");
     let module = |file: &Path| {
         let path = file.strip_prefix(&source).unwrap().with_extension("");
@@ -69,7 +69,7 @@ fn first_segments(text: &str) -> Vec<&str> {
 }
 
 /// The top-level modules that each top-level module imports. An item that `lib.rs` re-exports counts for its own module.
-fn imports(modules: &[(Vec<String>, String)]) -> Imports {
+pub fn imports(modules: &[(Vec<String>, String)]) -> Imports {
     let top_level: BTreeSet<&str> = modules.iter().map(|(path, _)| &*path[0]).collect();
     let root = &modules.iter().find(|(path, _)| path[0] == ROOT).expect("a library").1;
     let (reexports, root_code): (Vec<&str>, Vec<&str>) =
@@ -100,7 +100,7 @@ fn imports(modules: &[(Vec<String>, String)]) -> Imports {
 }
 
 /// The modules that lie on a cycle or between two cycles, with their imports.
-fn cyclic_part(mut imports: Imports) -> Imports {
+pub fn cyclic_part(mut imports: Imports) -> Imports {
     loop {
         let before = imports.clone();
         imports.retain(|module, imported| {

@@ -4,16 +4,10 @@ use hyper::Method;
 use ostler_engine::AuditResult;
 use serde_json::Value;
 
-use super::access::Need;
-use super::caller::Caller;
-use super::error::Result;
-use super::{ApiResponse, Call};
+use super::call::{ApiResponse, Call};
 use crate::http::Context;
-
-/// Whether a request with this method changes something, by rights that no ACL gives.
-pub(super) fn is_action(need: Need, method: &Method) -> bool {
-    matches!(need, Need::Admin | Need::Super) && !method.is_safe()
-}
+use crate::http::access::Caller;
+use crate::http::error::Result;
 
 /// Returns the operation in the audit log.
 fn operation(resource: &'static str, method: &Method) -> &'static str {

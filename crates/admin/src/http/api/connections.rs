@@ -9,11 +9,12 @@ use ostler_wire::Request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::caller::Caller;
-use super::error::{ApiError, Result};
+use super::call::{ApiResponse, Call};
 use super::local_session::Session;
-use super::{ApiResponse, Call, sessions};
+use super::sessions;
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::{Disconnect, PeerQuery, Replies, query_all, query_each};
 
 const CONNECTIONS: &str = "/zookeeper/ostler/connections";

@@ -5,15 +5,14 @@ use ostler_platform::clock;
 use serde::de::value::{Error as NameError, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
-use super::access::Need;
-use super::caller::Caller;
-use super::error::{ApiError, Result};
+use super::call::{ApiResponse, Call};
 use super::losses::DAY_MS;
 use super::query::Query;
-use super::{ApiResponse, Call};
 use crate::history::exchange::synchronize;
 use crate::history::timeline::Timeline;
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::NoAnswer;
 
 #[derive(Debug)]
@@ -85,7 +84,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         no_answer
     });
     let all = context.caches.timeline.get(|| Timeline::of(&context.history));
-    let sees_clients = caller.check(Need::Admin, context).is_ok();
+    let sees_clients = context.check(Need::Admin, caller).is_ok();
     let shown = |event: &Event| if sees_clients { event.clone() } else { event.clone().without_clients() };
     let mut matching = all.events.iter().filter(|event| filter.matches(event));
     let events: Vec<Event> = matching.by_ref().take(limit).map(shown).collect();

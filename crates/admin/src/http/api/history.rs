@@ -1,8 +1,9 @@
 //! `/api/v1/history`: the last ten minutes of metrics, so that the console can draw charts immediately.
 
-use super::{ApiResponse, Call, Result};
+use super::call::{ApiResponse, Call};
 use crate::history::charts::Charts;
 use crate::http::Context;
+use crate::http::error::Result;
 
 pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;

@@ -3,8 +3,9 @@
 use ostler_engine::PathStats;
 use serde::Serialize;
 
-use super::{ApiResponse, Call, Result};
+use super::call::{ApiResponse, Call};
 use crate::http::Context;
+use crate::http::error::Result;
 use crate::peer_query::NoAnswer;
 use crate::reports::paths::rate;
 use crate::views::hot::{BusyClient, EnsembleLoad, Watched};

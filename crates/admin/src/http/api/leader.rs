@@ -7,11 +7,11 @@ use ostler_engine::{MemberService, Presence, ServiceView};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::caller::Caller;
-use super::error::{ApiError, Result};
-use super::{ApiResponse, Call};
+use super::call::{ApiResponse, Call};
 use crate::health::overview::Overview;
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::error::{ApiError, Result};
 use crate::metrics::Stage;
 use crate::placement::{Accepted, Refusal, refusal};
 

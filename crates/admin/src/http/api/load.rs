@@ -6,9 +6,11 @@ use ostler_platform::clock;
 use ostler_types::time::Millis;
 use serde::Serialize;
 
+use super::call::{ApiResponse, Call};
 use super::query::MAX_LIMIT;
-use super::{ApiResponse, Call, Caller, Need, Result};
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::error::Result;
 use crate::peer_query::{NoAnswer, PeerQuery, query_all};
 
 #[derive(Serialize)]
@@ -37,7 +39,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         load.tenants.push(Row { origin, rates, limits: Some(limits) });
     }
     // Tenants and top-level znodes are as public as `/metrics`, which names them.
-    let is_redacted = caller.check(Need::Admin, context).is_err();
+    let is_redacted = context.check(Need::Admin, caller).is_err();
     if is_redacted {
         load.addresses.clear();
         load.clients.clear();

@@ -11,9 +11,9 @@ use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
-use super::caller::Caller;
-use super::error::{ApiError, Result};
 use crate::handle::ServerHandle;
+use crate::http::access::Caller;
+use crate::http::error::{ApiError, Result};
 
 /// The requested session timeout. The server may grant a longer one.
 const SESSION_TIMEOUT_MS: i32 = 10_000;

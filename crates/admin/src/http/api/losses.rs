@@ -4,9 +4,9 @@ use ostler_diagnosis::events::LossEvent;
 use ostler_platform::clock;
 use serde::Serialize;
 
-use super::error::{ApiError, Result};
-use super::{ApiResponse, Call};
+use super::call::{ApiResponse, Call};
 use crate::http::Context;
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::NoAnswer;
 use crate::views::losses::{EnsembleLosses, Point, points};
 

@@ -11,13 +11,12 @@ use ostler_types::{ErrorCode, Perms, ServerId};
 use ostler_wire::Request;
 use serde::{Deserialize, Serialize};
 
-use super::access::Need;
-use super::caller::Caller;
-use super::error::{ApiError, Result};
+use super::call::{ApiResponse, Call};
 use super::local_session::Session;
-use super::{ApiResponse, Call};
 use crate::health::overview::{Member, Quorum};
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::error::{ApiError, Result};
 use crate::views::reconfigurations::ReconfigOutcome;
 
 const CONFIG: &str = "/zookeeper/config";
@@ -65,7 +64,7 @@ pub(super) fn why_not(caller: &Caller, context: &Context) -> Option<String> {
          reconfigEnabled=false.";
         return Some(text.to_owned());
     }
-    let may_see_znodes = caller.check(Need::Znodes, context).is_ok();
+    let may_see_znodes = context.check(Need::Znodes, caller).is_ok();
     let Ok(state) = context.server.state.read() else { return Some("This server is stopping.".to_owned()) };
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());

@@ -9,20 +9,20 @@
 //!
 //! Handlers may wait for other threads, so they run in `Context::run_blocking`. No handler holds the state lock for
 //! longer than it takes to visit a few thousand znodes or a few hundred sessions. Frequently polled results are cached
-//! in a `Cached`.
+//! in `views`.
+//!
+//! This file is the router. It imports the handlers, and they import nothing from it.
 
-mod access;
 mod audit;
-mod caller;
+mod call;
 mod connections;
-mod cross_site;
-mod error;
 mod events;
 mod history;
 mod hot;
 mod leader;
 mod load;
 mod local_session;
+mod login;
 mod losses;
 mod members;
 mod overview;
@@ -37,26 +37,16 @@ mod tree;
 use std::future::ready;
 use std::sync::Arc;
 
-use hyper::body::Bytes;
-use hyper::header::{CONTENT_TYPE, HeaderValue, SET_COOKIE};
-use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use self::error::Result;
-use self::query::Query;
+use self::call::{ApiResponse, Call, ROOT, resource};
+use super::access::{Caller, Need, cross_site};
+use super::error::{ApiError, Result};
 use crate::demand::Demand;
-use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
+use crate::http::{Context, Request, Response, Routes, starting};
 
-pub(crate) use self::access::admit;
-pub use self::access::{Need, Policy};
-pub(crate) use self::caller::Caller;
-pub(crate) use self::error::ApiError;
 pub use self::peer_answers::join;
 
-const ROOT: &str = "/api/v1/";
-const JSON: &str = "application/json";
 /// Allowance in a request body for everything except znode data.
 const BODY_OVERHEAD: usize = 64 << 10;
 
@@ -79,8 +69,8 @@ static RESOURCES: &[Row] = &[
     ("leader", Method::POST, Need::Admin, Demand::Fixed, leader::move_leader),
     // The handler leaves out the addresses unless the caller is an administrator.
     ("load", Method::GET, Need::Nothing, Demand::Fixed, load::get),
-    ("login", Method::POST, Need::Nothing, Demand::Fixed, caller::login),
-    ("logout", Method::POST, Need::Nothing, Demand::Fixed, caller::logout),
+    ("login", Method::POST, Need::Nothing, Demand::Fixed, login::login),
+    ("logout", Method::POST, Need::Nothing, Demand::Fixed, login::logout),
     ("losses", Method::GET, Need::Admin, Demand::AllRecords, |call, _, context| losses::get(call, context)),
     // The Helm chart's pods read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, Demand::Fixed, members::get),
@@ -103,7 +93,7 @@ static RESOURCES: &[Row] = &[
     ("tenants", Method::POST, Need::Super, Demand::Fixed, tenants::changes::add),
     ("tenants", Method::PUT, Need::Super, Demand::Fixed, tenants::changes::set),
     ("tenants", Method::DELETE, Need::Super, Demand::Fixed, tenants::changes::remove),
-    ("whoami", Method::GET, Need::Nothing, Demand::Fixed, caller::whoami),
+    ("whoami", Method::GET, Need::Nothing, Demand::Fixed, login::whoami),
     ("words/*", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| relay::get(call, context)),
     ("znode", Method::GET, Need::Znodes, Demand::Fixed, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, Demand::Fixed, tree::changes::create),
@@ -146,10 +136,6 @@ pub(crate) fn add(routes: &mut Routes) {
     });
 }
 
-fn resource(path: &str) -> &str {
-    path.strip_prefix(ROOT).unwrap_or_default()
-}
-
 async fn serve(
     (resource, method, need, demand, handler): &'static Row,
     context: Arc<Context>,
@@ -169,7 +155,7 @@ async fn serve(
         }
         let _memory = context.server.admit(*demand)?;
         let outcome = handler(&call, &caller, context);
-        if audit::is_action(*need, method) {
+        if need.is_action(method) {
             audit::record(resource, (&call, &caller), &outcome, context);
         }
         outcome
@@ -197,67 +183,5 @@ fn body_error(refusal: &Response, limit: usize) -> ApiError {
             "The request body is malformed or timed out.",
             "Retry the request.",
         ),
-    }
-}
-
-/// A request whose body has been read completely.
-pub(crate) struct Call {
-    parts: Parts,
-    client: Client,
-    body: Bytes,
-}
-
-/// A successful response.
-pub(crate) struct ApiResponse(Response);
-
-impl ApiResponse {
-    fn json(value: &impl Serialize) -> Result<ApiResponse> {
-        ApiResponse::with_status(StatusCode::OK, value)
-    }
-
-    fn with_status(status: StatusCode, value: &impl Serialize) -> Result<ApiResponse> {
-        let body = serde_json::to_vec(value).expect("responses always serialize");
-        Ok(ApiResponse(reply(status, JSON, body)))
-    }
-
-    fn with_cookie(mut self, cookie: String) -> ApiResponse {
-        let cookie = HeaderValue::from_str(&cookie).expect("a cookie is a valid header value");
-        self.0.headers_mut().append(SET_COOKIE, cookie);
-        self
-    }
-}
-
-impl Call {
-    fn query(&self) -> Query {
-        Query::parse(self.parts.uri.query().unwrap_or_default())
-    }
-
-    /// Parses the body as JSON.
-    fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::from_slice(&self.body)
-            .map_err(|error| ApiError::bad_request(format!("the body: {error}")))
-    }
-
-    /// Returns the `ID` in a path such as `sessions/ID`.
-    fn id(&self) -> &str {
-        resource(self.parts.uri.path()).split_once('/').map_or("", |(_, id)| id)
-    }
-
-    /// Requires a JSON content type, which a cross-site HTML form cannot send.
-    fn require_json(&self) -> Result<()> {
-        let given =
-            self.parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let media_type = given.split(';').next().unwrap_or_default().trim();
-        if media_type.eq_ignore_ascii_case(JSON) {
-            return Ok(());
-        }
-        let message = "This request needs the header Content-Type: application/json.";
-        let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        Err(ApiError::new(
-            status,
-            "not_json",
-            message,
-            "Send JSON with this header, even if the request has no body.",
-        ))
     }
 }

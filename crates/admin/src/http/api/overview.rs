@@ -6,9 +6,11 @@ use ostler_analysis::limits::{Described, Limit};
 use ostler_types::Perms;
 use serde::Serialize;
 
-use super::{ApiResponse, Call, Caller, Need, Result};
+use super::call::{ApiResponse, Call};
 use crate::health::overview::Overview;
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::error::Result;
 
 #[derive(Serialize)]
 struct Page<'a> {
@@ -26,7 +28,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
 /// Returns the approaching limits as `caller` may see them.
 fn shown(limits: &[(Limit, Vec<i64>)], caller: &Caller, context: &Context) -> Vec<Described> {
     let [is_admin, reads_znodes] =
-        [Need::Admin, Need::Znodes].map(|need| caller.check(need, context).is_ok());
+        [Need::Admin, Need::Znodes].map(|need| context.check(need, caller).is_ok());
     let reader = context.server.state.within(Duration::ZERO);
     // The caller could find the path by listing its ancestors, and could read the znode.
     let may_find = |path: &str| {

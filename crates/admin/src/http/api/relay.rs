@@ -12,10 +12,11 @@ use ostler_types::ServerId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{ApiError, ApiResponse, Call, JSON};
+use super::call::{ApiResponse, Call};
 use crate::demand::{TEXT_COPIES, refusal};
 use crate::four_letter::Reporter;
-use crate::http::response::plain;
+use crate::http::error::ApiError;
+use crate::http::response::{JSON, plain};
 use crate::http::{Context, Request, Response, Routes, reply};
 use crate::peer_query::{PeerQuery, query_all, query_within};
 

@@ -7,12 +7,11 @@ use ostler_platform::clock;
 use ostler_types::ServerId;
 use serde::Serialize;
 
-use super::access::Need;
-use super::caller::Caller;
-use super::error::{ApiError, Result};
-use super::{ApiResponse, Call};
+use super::call::{ApiResponse, Call};
 use crate::health::overview::Member;
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, query_each};
 use crate::views::details::Details;
 
@@ -53,7 +52,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     };
     if let Some(details) = &mut details {
         details.set_lag(member.lag());
-        if caller.check(Need::Report(Some(Word::Conf)), context).is_err() {
+        if context.check(Need::Report(Some(Word::Conf)), caller).is_err() {
             details.hide_settings();
         }
     }

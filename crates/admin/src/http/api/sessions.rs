@@ -16,13 +16,13 @@ use ostler_wire::Request;
 use serde::Serialize;
 use serde_json::json;
 
-use super::caller::Caller;
-use super::error::{ApiError, Result};
+use super::call::{ApiResponse, Call};
 use super::local_session::Session;
 use super::query::{Query, valid};
-use super::{ApiResponse, Call};
 use crate::demand::RECORD_BYTES;
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use crate::views::sessions::EnsembleSessions;
 use crate::views::sessions_by_path;

@@ -9,10 +9,10 @@ use ostler_types::AuthId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::caller::Caller;
-use super::error::Result;
-use super::{ApiResponse, Call};
+use super::call::{ApiResponse, Call};
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::error::Result;
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]

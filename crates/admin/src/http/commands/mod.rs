@@ -24,12 +24,13 @@ use ostler_values::boolean;
 use self::clients::{Connections, Detail};
 use self::reply::{NoFields, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
+use super::access::Need;
+use super::error::ApiError;
 use super::response::plain;
 use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::demand::{self, Demand};
 use crate::four_letter;
 use crate::handle::{QueryError, ServerHandle};
-use crate::http::api::{ApiError, Need};
 
 /// Time for which a list waits for the end of others. A four-letter word waits as long for a client that does not read.
 const LIST_WAIT: Duration = Duration::from_secs(10);

@@ -11,12 +11,12 @@ use ostler_wire::{AclEntry, Create, CreateForm};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
 use super::super::local_session::Session;
-use super::super::{ApiResponse, Call};
 use super::{Resource, describe};
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 
 /// Number of times that a change is planned while concurrent changes make its multi fail.
 const ATTEMPTS: usize = 20;

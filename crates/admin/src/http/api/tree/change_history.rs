@@ -9,9 +9,9 @@ use ostler_types::AuthId;
 use ostler_wire::changes::{ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
 use serde_json::{Value, json};
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
-use super::super::{ApiResponse, Call};
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 use crate::http::{Context, Response};
 
 /// Maximum of `wait_ms`, below the timeouts of common proxies.

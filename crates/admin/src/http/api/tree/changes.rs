@@ -11,14 +11,14 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
 use super::super::local_session::Session;
 use super::super::query::valid;
-use super::super::{ApiResponse, Call};
 use super::subtree::{self, Subtree};
 use super::znode::AclJson;
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 
 /// Limits for one delete transaction: the number of znodes, and the total bytes of their paths.
 const BATCH: usize = 1_000;

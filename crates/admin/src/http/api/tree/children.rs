@@ -4,11 +4,11 @@ use ostler_tree::{ChildPage, Names, Selection, View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
-use super::super::caller::Caller;
-use super::super::error::Result;
-use super::super::{ApiResponse, Call};
 use super::{Kind, readable};
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::Result;
 use crate::state_reader::PinnedTree;
 
 /// A page ends early if its names are longer than this.

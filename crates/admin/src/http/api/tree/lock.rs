@@ -12,12 +12,13 @@ use ostler_tree::{Owner, View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
-use super::super::{ApiResponse, Call, Need, sessions};
+use super::super::sessions;
 use super::readable;
 use crate::demand::{CLIENT_BYTES, TEXT_COPIES};
 use crate::http::Context;
+use crate::http::access::{Caller, Need};
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use crate::state_reader::PinnedTree;
 
@@ -41,7 +42,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let permit = context.server.permit();
     let mut lock =
         Reader { tree: context.server.state.pin()?, caller, permit: &permit }.inspect(&path, limit)?;
-    let is_redacted = caller.check(Need::Admin, context).is_err() && !lock.sessions().is_empty();
+    let is_redacted = context.check(Need::Admin, caller).is_err() && !lock.sessions().is_empty();
     let no_answer = if is_redacted { Vec::new() } else { add_clients(&mut lock, context)? };
     ApiResponse::json(&Page { now_ms: clock::wall_ms(), lock, is_redacted, no_answer })
 }

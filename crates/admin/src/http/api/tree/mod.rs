@@ -13,8 +13,8 @@ use ostler_tree::{Owner, View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
-use super::caller::Caller;
-use super::error::{ApiError, Result};
+use crate::http::access::Caller;
+use crate::http::error::{ApiError, Result};
 
 /// The kind of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

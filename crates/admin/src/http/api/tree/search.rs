@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use ostler_tree::{Match, ScanCursor, Search, SearchScope};
 use serde::Serialize;
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
-use super::super::{ApiResponse, Call};
 use super::{Kind, readable};
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 
 /// Time budget for one request. The next request continues from the returned cursor.
 const TIME_BUDGET: Duration = Duration::from_millis(200);

@@ -7,11 +7,11 @@ use ostler_tree::{Names, Owner, Selection, View, ZnodeKey};
 use ostler_types::{Perms, SessionId};
 use serde::Serialize;
 
-use super::super::caller::Caller;
-use super::super::error::Result;
-use super::super::{ApiResponse, Call};
 use super::{child, children, readable};
 use crate::http::Context;
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::Result;
 
 /// Maximum number of znodes that one request visits.
 pub(super) const MAX_ZNODES: usize = 100_000;

@@ -4,10 +4,10 @@ use ostler_engine::WatchInfo;
 use ostler_runtime::messages::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
-use super::super::error::Result;
-use super::super::{ApiResponse, Call};
 use crate::demand::Demand;
 use crate::http::Context;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::Result;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 
 /// A session that watches the znode.

@@ -8,10 +8,10 @@ use ostler_tree::{Quota, State, ZnodeRef};
 use ostler_types::{Acl, Perms, Stat};
 use serde::{Deserialize, Serialize};
 
-use super::super::caller::Caller;
-use super::super::error::{ApiError, Result};
-use super::super::{ApiResponse, Call};
 use super::{Kind, readable};
+use crate::http::access::Caller;
+use crate::http::api::call::{ApiResponse, Call};
+use crate::http::error::{ApiError, Result};
 use crate::http::{Context, reply};
 
 /// Default limit for the bytes of data in a response.

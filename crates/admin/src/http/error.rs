@@ -8,18 +8,19 @@ use ostler_runtime::limits::memory::NoMemory;
 use ostler_types::ErrorCode;
 use serde_json::{Value, json};
 
+use super::response::JSON;
+use super::{Response, reply};
 use crate::handle::QueryError;
-use crate::http::{Response, reply};
 use crate::state_reader::{Replaced, Stopping};
 
-pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
     pub status: StatusCode,
     /// One of the codes in docs/reference/http-api.md, "Errors".
     pub(crate) code: &'static str,
-    pub(super) message: String,
+    pub(crate) message: String,
     remedy: String,
     /// An extra response header, such as `Retry-After` or `Allow`.
     hint: Option<Box<(HeaderName, String)>>,
@@ -55,7 +56,7 @@ impl From<QueryError> for ApiError {
 }
 
 impl ApiError {
-    pub(super) fn new(
+    pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         message: impl Into<String>,
@@ -65,46 +66,46 @@ impl ApiError {
     }
 
     /// Adds a `Retry-After` header.
-    pub(super) fn retry_after(self, seconds: u64) -> ApiError {
+    pub(crate) fn retry_after(self, seconds: u64) -> ApiError {
         ApiError { hint: Some(Box::new((RETRY_AFTER, seconds.to_string()))), ..self }
     }
 
     /// The resource supports only `methods`.
-    pub(super) fn bad_method(resource: &str, methods: &str) -> ApiError {
+    pub(crate) fn bad_method(resource: &str, methods: &str) -> ApiError {
         let (message, remedy) = (format!("Method not allowed for {resource}."), format!("Use {methods}."));
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "bad_method", message, remedy);
         ApiError { hint: Some(Box::new((ALLOW, methods.to_owned()))), ..error }
     }
 
     /// The request is invalid.
-    pub(super) fn bad_request(message: impl Display) -> ApiError {
+    pub(crate) fn bad_request(message: impl Display) -> ApiError {
         let remedy = "See docs/reference/http-api.md for the parameters of this request.";
         ApiError::new(StatusCode::BAD_REQUEST, "bad_request", message.to_string(), remedy)
     }
 
-    pub(super) fn not_allowed(message: impl Into<String>, remedy: impl Into<String>) -> ApiError {
+    pub(crate) fn not_allowed(message: impl Into<String>, remedy: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::FORBIDDEN, "not_allowed", message, remedy)
     }
 
-    pub(super) fn no_node(path: &str) -> ApiError {
+    pub(crate) fn no_node(path: &str) -> ApiError {
         let remedy = "Check the path. The znode may have been deleted.";
         ApiError::new(StatusCode::NOT_FOUND, "no_node", format!("Znode {path} not found."), remedy)
     }
 
-    pub(super) fn not_serving(why: impl Into<String>) -> ApiError {
+    pub(crate) fn not_serving(why: impl Into<String>) -> ApiError {
         let remedy = "Try again, or use another server.";
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", why, remedy).retry_after(1)
     }
 
     /// A write was sent, but its outcome is unknown.
-    pub(super) fn unknown(why: impl Display) -> ApiError {
+    pub(crate) fn unknown(why: impl Display) -> ApiError {
         let message = format!("The outcome of the change is unknown: {why}.");
         let remedy = "Check whether it was applied before you retry.";
         ApiError::new(StatusCode::GATEWAY_TIMEOUT, "unknown", message, remedy)
     }
 
     /// Converts the error with which the ensemble rejected a write to the znode at `path`.
-    pub(super) fn refused(error: ErrorCode, path: &str) -> ApiError {
+    pub(crate) fn refused(error: ErrorCode, path: &str) -> ApiError {
         let conflict =
             |code, message: String, remedy: &str| ApiError::new(StatusCode::CONFLICT, code, message, remedy);
         match error {
@@ -164,14 +165,14 @@ impl ApiError {
         format!("{} {}", self.message, self.remedy)
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let ApiError { code, message, remedy, .. } = self;
         json!({ "code": code, "message": message, "remedy": remedy })
     }
 
-    pub(super) fn response(&self) -> Response {
+    pub(crate) fn response(&self) -> Response {
         let body = json!({ "error": self.json() });
-        let mut response = reply(self.status, super::JSON, body.to_string());
+        let mut response = reply(self.status, JSON, body.to_string());
         if let Some((name, value)) = self.hint.as_deref() {
             let value =
                 HeaderValue::from_str(value).expect("numbers and method names are valid header values");

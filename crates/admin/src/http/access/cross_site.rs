@@ -7,15 +7,15 @@
 use hyper::header::{HOST, ORIGIN};
 use hyper::{HeaderMap, StatusCode};
 
-use super::error::{ApiError, Result};
 use crate::handle::ServerHandle;
+use crate::http::error::{ApiError, Result};
 
 /// Headers that proxies add.
 const PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// Rejects requests sent by pages of other sites.
-pub(super) fn reject_cross_site(headers: &HeaderMap) -> Result<()> {
+pub(crate) fn reject_cross_site(headers: &HeaderMap) -> Result<()> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let is_own_site = |site: &str| ["same-origin", "none"].contains(&site);
     let is_own_origin = |origin: &str| {
@@ -32,12 +32,12 @@ pub(super) fn reject_cross_site(headers: &HeaderMap) -> Result<()> {
     Err(ApiError::new(StatusCode::FORBIDDEN, "foreign_page", message, remedy))
 }
 
-pub(super) fn is_proxied(headers: &HeaderMap) -> bool {
+pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
     PROXIES.iter().any(|name| headers.contains_key(*name))
 }
 
 /// Whether a request passed no proxy and its `Host` header names this server.
-pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<String>) -> bool {
+pub(crate) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<String>) -> bool {
     if is_proxied(headers) {
         return false;
     }
@@ -52,7 +52,7 @@ pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<Str
 
 /// Returns the host names accepted for this server: the machine's name, and those in the configuration and the
 /// membership.
-pub(super) fn own_names(server: &ServerHandle) -> Vec<String> {
+pub(crate) fn own_names(server: &ServerHandle) -> Vec<String> {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut names = vec![machine.trim().to_owned()];
     names.extend(server.config.listen.client.iter().filter_map(|address| address.host.clone()));

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use hyper::HeaderMap;
 
-use super::Client;
+use crate::http::Client;
 
 /// `is_behind_proxy` is `IPAuthenticationProvider.usexforwardedfor`. The last entry of `X-Forwarded-For` is the address that the proxy
 /// itself saw.
-pub(super) fn client_address(headers: &HeaderMap, client: &Client, is_behind_proxy: bool) -> IpAddr {
+pub(crate) fn client_address(headers: &HeaderMap, client: &Client, is_behind_proxy: bool) -> IpAddr {
     let forwarded = headers.get_all("x-forwarded-for").iter().next_back().filter(|_| is_behind_proxy);
     let last = forwarded.and_then(|all| all.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
     last.unwrap_or(client.address.ip())

@@ -1,22 +1,17 @@
-//! Access control for the HTTP port: a peer gets nothing over HTTP that the client ports would refuse it (docs/reference/security.md,
-//! "The HTTP port").
-//!
-//! Each route declares a [`Need`], and [`Routes`](crate::http::Routes) calls [`admit`] before the route's handler. Handlers check
-//! only the ACLs of znodes.
+//! The access that routes require, and the conditions under which a caller has it.
 
 use std::io;
 use std::net::{IpAddr, TcpListener};
 
-use hyper::body::Bytes;
+use hyper::Method;
 use ostler_config::{ServerConfig, Whitelist, Word};
-use ostler_engine::{AuditEntry, AuthSettings};
+use ostler_engine::AuthSettings;
 use ostler_storage::Identity;
 use ostler_tls::ClientAuth;
 
 use super::caller::Caller;
-use super::error::{ApiError, Result};
-use super::{Call, audit};
-use crate::http::{Client, Context, Request};
+use crate::http::Client;
+use crate::http::error::ApiError;
 
 /// The access that a route requires. All but `Nothing` require that a client port would accept the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +32,7 @@ pub enum Need {
 
 /// The reason for a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Denial {
+pub(crate) enum Denial {
     Unreachable,
     NoCertificate,
     WrongScheme,
@@ -62,25 +57,11 @@ pub struct Policy {
     allows_anonymous: bool,
 }
 
-/// Identifies the sender of a request, and refuses the request unless it meets `need`. May block on the state lock.
-pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<Caller> {
-    let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
-    let anonymous = Caller::anonymous(&call, context);
-    // As in ZooKeeper, commands ignore credentials that they do not need. These may be meant for a proxy.
-    if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, context).is_ok() {
-        return Ok(anonymous);
+impl Need {
+    /// Whether a request with this method changes something, by rights that no ACL gives.
+    pub(crate) fn is_action(self, method: &Method) -> bool {
+        matches!(self, Need::Admin | Need::Super) && !method.is_safe()
     }
-    let caller = anonymous.with_login(&call, context)?;
-    let Err(denial) = caller.check(need, context) else { return Ok(caller) };
-    if let Some(audit) = &context.server.audit
-        && (need == Need::Super || audit::is_action(need, request.method()))
-    {
-        let user = if need == Need::Super { "the super user" } else { "an administrator" };
-        let reason = format!("over HTTP: {} needs {user}", request.path());
-        let address = context.client_address(&call.parts.headers, &call.client);
-        audit.record(AuditEntry::sessionless_login(address, reason));
-    }
-    Err(denial.error(&caller, context))
 }
 
 impl Policy {
@@ -124,7 +105,7 @@ impl Policy {
     }
 
     /// Checks that a client port would accept a connection from this peer, before any login.
-    pub(super) fn check_connection(&self, client: &Client) -> Result<(), Denial> {
+    pub(crate) fn check_connection(&self, client: &Client) -> Result<(), Denial> {
         if reaches(client, &self.plain) {
             Ok(())
         } else if !reaches(client, &self.secure) {
@@ -136,7 +117,7 @@ impl Policy {
         }
     }
 
-    pub(super) fn check(&self, need: Need, caller: &Caller, auth: &AuthSettings) -> Result<(), Denial> {
+    pub(crate) fn check(&self, need: Need, caller: &Caller, auth: &AuthSettings) -> Result<(), Denial> {
         if need == Need::Nothing {
             return Ok(());
         }
@@ -174,7 +155,7 @@ fn reaches(client: &Client, bound: &[IpAddr]) -> bool {
 }
 
 impl Denial {
-    pub(super) fn error(self, caller: &Caller, context: &Context) -> ApiError {
+    pub(crate) fn error(self, caller: &Caller, auth: &AuthSettings) -> ApiError {
         match self {
             Denial::Unreachable => ApiError::not_allowed(
                 "Permission denied: no client port listens on this address, so it serves only health \
@@ -187,7 +168,7 @@ impl Denial {
                  the ostler command.",
             ),
             Denial::WrongScheme => {
-                let schemes = context.credentials.settings().required.join(" or ");
+                let schemes = auth.required.join(" or ");
                 caller
                     .refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
             }

@@ -31,7 +31,7 @@ use crate::reports::{
     ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
     SessionDeadline, SessionReport, Sessions, Summary,
 };
-use crate::state_reader::{Replaced, StateReader, Stopping};
+use crate::state_reader::{QueryError, StateReader};
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,31 +44,6 @@ const SESSIONS_PER_STEP: usize = 1_024;
 const CONNECTIONS_PER_STEP: usize = 4_096;
 /// The lines of a session and of its connection in `dump`.
 const DUMPED_SESSION_BYTES: u64 = 128;
-
-/// The reason why a long query of the state was given up.
-pub(crate) enum QueryError {
-    Stopping,
-    Replaced,
-    NoMemory(NoMemory),
-}
-
-impl From<Stopping> for QueryError {
-    fn from(_: Stopping) -> QueryError {
-        QueryError::Stopping
-    }
-}
-
-impl From<Replaced> for QueryError {
-    fn from(_: Replaced) -> QueryError {
-        QueryError::Replaced
-    }
-}
-
-impl From<NoMemory> for QueryError {
-    fn from(error: NoMemory) -> QueryError {
-        QueryError::NoMemory(error)
-    }
-}
 
 /// Gives access to the state, threads and metrics of a running server. Queries block until the threads reply or time
 /// out.
@@ -296,7 +271,7 @@ impl ServerHandle {
     pub(crate) fn ephemerals_of(
         &self,
         session: SessionId,
-    ) -> impl Iterator<Item = Result<Vec<String>, Stopping>> {
+    ) -> impl Iterator<Item = Result<Vec<String>, QueryError>> {
         const PER_LOCK: usize = 2_048;
         let mut next = Some(ostler_tree::ScanCursor::default());
         std::iter::from_fn(move || {
@@ -309,11 +284,13 @@ impl ServerHandle {
     }
 
     /// Returns the expiry times of sessions. Only the leader tracks them.
-    fn deadlines(&self) -> Result<Vec<SessionDeadline>, Stopping> {
+    fn deadlines(&self) -> Result<Vec<SessionDeadline>, QueryError> {
         let mut deadlines = Vec::new();
         for sessions in self.collect_sessions(|session, _| session)?.chunks(SESSIONS_PER_STEP) {
             let ((sender, reply), wall_ms) = (sync_channel(1), clock::wall_ms() as u64);
-            self.core.send(CoreEvent::Deadlines(sessions.to_vec(), sender)).map_err(|_| Stopping)?;
+            self.core
+                .send(CoreEvent::Deadlines(sessions.to_vec(), sender))
+                .map_err(|_| QueryError::Stopping)?;
             let Ok(part) = reply.recv_timeout(QUERY_TIMEOUT) else { return Ok(Vec::new()) };
             let dated = |(from_now, session): (Millis, _)| SessionDeadline {
                 expires_unix_ms: wall_ms + from_now.get(),
@@ -324,13 +301,16 @@ impl ServerHandle {
         Ok(deadlines)
     }
 
-    pub(crate) fn ephemeral_owners(&self) -> Result<Vec<SessionId>, Stopping> {
+    pub(crate) fn ephemeral_owners(&self) -> Result<Vec<SessionId>, QueryError> {
         self.collect_in_steps(|state, first| {
             Box::new(state.ephemeral_owners_from(first).map(|owner| (owner, owner)))
         })
     }
 
-    fn collect_sessions<T: 'static>(&self, select: fn(SessionId, &Session) -> T) -> Result<Vec<T>, Stopping> {
+    fn collect_sessions<T: 'static>(
+        &self,
+        select: fn(SessionId, &Session) -> T,
+    ) -> Result<Vec<T>, QueryError> {
         self.collect_in_steps(|state, first| {
             Box::new(state.sessions_from(first).map(move |(session, row)| (session, select(session, row))))
         })
@@ -340,7 +320,7 @@ impl ServerHandle {
     fn collect_in_steps<T>(
         &self,
         scan: impl Fn(&State, SessionId) -> Box<dyn Iterator<Item = (SessionId, T)> + '_>,
-    ) -> Result<Vec<T>, Stopping> {
+    ) -> Result<Vec<T>, QueryError> {
         let (mut collected, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
         while let Some(first) = next {
             let state = self.state.read()?;

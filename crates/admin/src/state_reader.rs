@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, ConnectedClients, Recorder, SharedState};
 use ostler_platform::clock;
+use ostler_runtime::limits::memory::NoMemory;
 use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::RwLockReadGuard;
@@ -50,13 +51,21 @@ pub(crate) struct PinnedTree<'s> {
     pin: Pin,
 }
 
-/// A snapshot from the leader has replaced the state of a [`PinnedTree`].
+/// The reason why a query of the state was given up.
 #[derive(Debug)]
-pub(crate) struct Replaced;
+pub(crate) enum QueryError {
+    /// The server is stopping, and a long command is not complete.
+    Stopping,
+    /// A snapshot from the leader has replaced the state of a [`PinnedTree`].
+    Replaced,
+    NoMemory(NoMemory),
+}
 
-/// The server is stopping, and a long command is not complete.
-#[derive(Debug)]
-pub(crate) struct Stopping;
+impl From<NoMemory> for QueryError {
+    fn from(error: NoMemory) -> QueryError {
+        QueryError::NoMemory(error)
+    }
+}
 
 impl StateReader {
     pub fn new(state: SharedState) -> StateReader {
@@ -71,8 +80,8 @@ impl StateReader {
 
     /// Locks the state, after waiting for the end of a long command. That can take seconds, so asynchronous tasks must
     /// not call this.
-    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, State>, Stopping> {
-        self.wait(State::is_settled, Duration::MAX).ok_or(Stopping)
+    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, State>, QueryError> {
+        self.wait(State::is_settled, Duration::MAX).ok_or(QueryError::Stopping)
     }
 
     /// Returns a reader that waits for long commands only during the next `limit`.
@@ -115,7 +124,7 @@ impl StateReader {
     }
 
     /// Pins the current znodes. Waits as [`read`](Self::read) does.
-    pub(crate) fn pin(&self) -> Result<PinnedTree<'_>, Stopping> {
+    pub(crate) fn pin(&self) -> Result<PinnedTree<'_>, QueryError> {
         Ok(PinnedTree { state: &self.state, pin: self.read()?.pin() })
     }
 
@@ -172,8 +181,8 @@ impl TimedReader<'_> {
 
 impl PinnedTree<'_> {
     /// Calls `read` under the lock.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> Result<T, Replaced> {
-        self.state.read().view_at(&self.pin).map(|view| read(&view)).ok_or(Replaced)
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> Result<T, QueryError> {
+        self.state.read().view_at(&self.pin).map(|view| read(&view)).ok_or(QueryError::Replaced)
     }
 
     /// Visits the children of a znode in no particular order, and releases the lock after every few thousand.
@@ -181,7 +190,7 @@ impl PinnedTree<'_> {
         &self,
         parent: ZnodeKey,
         mut visit: impl FnMut(&View<'_>, ZnodeKey),
-    ) -> Result<(), Replaced> {
+    ) -> Result<(), QueryError> {
         let mut next = self.read(|view| view.first_child(parent))?;
         while next.is_some() {
             next = self.read(|view| {

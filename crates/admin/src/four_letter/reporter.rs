@@ -15,9 +15,10 @@ use super::text_stream::TextStream;
 use super::{Environment, Memory};
 use crate::demand::{Demand, refusal};
 use crate::four_letter;
-use crate::handle::{QueryError, ServerHandle};
+use crate::handle::ServerHandle;
 use crate::health::notes::{lines_notice, server_report};
 use crate::health::unavailability::Unavailability;
+use crate::state_reader::QueryError;
 use crate::watch_scan::{self, Workers};
 
 #[derive(Clone)]

@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::response::JSON;
 use super::{Response, reply};
-use crate::handle::QueryError;
-use crate::state_reader::{Replaced, Stopping};
+use crate::state_reader::QueryError;
 
 pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
@@ -26,18 +25,6 @@ pub(crate) struct ApiError {
     hint: Option<Box<(HeaderName, String)>>,
 }
 
-impl From<Replaced> for ApiError {
-    fn from(_: Replaced) -> ApiError {
-        ApiError::not_serving("A snapshot from the leader replaced this server's data during the request.")
-    }
-}
-
-impl From<Stopping> for ApiError {
-    fn from(_: Stopping) -> ApiError {
-        ApiError::not_serving("This server is stopping.")
-    }
-}
-
 impl From<NoMemory> for ApiError {
     fn from(error: NoMemory) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no_room", error.to_string(), NoMemory::REMEDY)
@@ -48,8 +35,10 @@ impl From<NoMemory> for ApiError {
 impl From<QueryError> for ApiError {
     fn from(error: QueryError) -> ApiError {
         match error {
-            QueryError::Stopping => Stopping.into(),
-            QueryError::Replaced => Replaced.into(),
+            QueryError::Stopping => ApiError::not_serving("This server is stopping."),
+            QueryError::Replaced => ApiError::not_serving(
+                "A snapshot from the leader replaced this server's data during the request.",
+            ),
             QueryError::NoMemory(error) => error.into(),
         }
     }

@@ -10,8 +10,9 @@ use ostler_types::SessionId;
 use serde::{Deserialize, Serialize};
 
 use crate::demand::{Demand, RECORD_BYTES};
-use crate::handle::{QueryError, ServerHandle};
+use crate::handle::ServerHandle;
 use crate::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
+use crate::state_reader::QueryError;
 
 /// Number of sessions visited per lock acquisition.
 const SESSIONS_PER_LOCK: usize = 250;

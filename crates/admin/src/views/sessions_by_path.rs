@@ -8,7 +8,7 @@ use ostler_types::SessionId;
 
 use crate::handle::ServerHandle;
 use crate::peer_query::{NoAnswer, PeerQuery, query_all};
-use crate::state_reader::Stopping;
+use crate::state_reader::QueryError;
 
 /// Time after which no further record is fetched from other servers.
 const PEER_SEARCH: Duration = Duration::from_secs(2);
@@ -20,7 +20,7 @@ pub(crate) fn find(
     ended_elsewhere: &[String],
     no_answer: &mut Vec<NoAnswer>,
     server: &ServerHandle,
-) -> Result<HashMap<String, PathMatch>, Stopping> {
+) -> Result<HashMap<String, PathMatch>, QueryError> {
     let deleted = |record: Record| PathMatch::deleted_by(&record.end?, path);
     let ended = server.recorder.ended_with_path(path).into_iter();
     let ended =
@@ -43,7 +43,7 @@ pub(crate) fn find(
 }
 
 /// Returns the live sessions with an ephemeral at or below `path`.
-fn owners(path: &str, server: &ServerHandle) -> Result<Vec<(SessionId, PathMatch)>, Stopping> {
+fn owners(path: &str, server: &ServerHandle) -> Result<Vec<(SessionId, PathMatch)>, QueryError> {
     let state = &server.state;
     if state.read()?.lookup(path).is_none() {
         return Ok(Vec::new());

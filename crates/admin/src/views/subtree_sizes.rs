@@ -5,7 +5,8 @@ use ostler_tree::{SubtreeSize, SubtreeSizes};
 use serde::Serialize;
 
 use crate::demand::TEXT_COPIES;
-use crate::handle::{QueryError, ServerHandle};
+use crate::handle::ServerHandle;
+use crate::state_reader::QueryError;
 
 const MAX_SUBTREES: usize = 500;
 /// Allowance for the old versions that writes keep for the pin during one step of the scan.

@@ -30,7 +30,8 @@ use super::response::plain;
 use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::demand::{self, Demand};
 use crate::four_letter;
-use crate::handle::{QueryError, ServerHandle};
+use crate::handle::ServerHandle;
+use crate::state_reader::QueryError;
 
 /// Time for which a list waits for the end of others. A four-letter word waits as long for a client that does not read.
 const LIST_WAIT: Duration = Duration::from_secs(10);

@@ -23,13 +23,11 @@ use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_tree::{Session, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, SessionId};
-use ostler_wire::OpCode;
 
 use crate::demand::{CLIENT_BYTES, Demand, RECORD_BYTES, TEXT_COPIES, of_appending};
 use crate::metrics::Metrics;
 use crate::reports::{
-    ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
-    SessionDeadline, SessionReport, Sessions, Summary,
+    ConnectionDeadline, ConnectionReport, DataSizes, DumpReport, SessionDeadline, Sessions,
 };
 use crate::state_reader::{QueryError, StateReader};
 
@@ -212,18 +210,8 @@ impl ServerHandle {
     }
 
     pub(crate) fn connections(&self) -> Vec<ConnectionReport> {
-        self.connections_with_encryption().map(|(report, _)| report).collect()
-    }
-
-    /// Also returns whether each connection uses TLS.
-    pub(crate) fn connections_with_encryption(&self) -> impl Iterator<Item = (ConnectionReport, bool)> {
         let (now, wall_ms) = (clock::now(), clock::wall_ms());
-        let all = self.connection_facts(now).into_iter();
-        all.map(move |facts| (connection_report(&facts, now, wall_ms), facts.is_encrypted))
-    }
-
-    pub(crate) fn digests(&self) -> Vec<DigestReport> {
-        self.state.digests()
+        self.connection_facts(now).into_iter().map(|info| ConnectionReport::new(info, now, wall_ms)).collect()
     }
 
     /// Formats the report under a permit that covers the response.
@@ -361,68 +349,4 @@ impl ServerHandle {
 fn connection_deadline(facts: &ConnectionInfo, now: MonoTime, wall_ms: u64) -> u64 {
     let heard_ago = now.since(facts.last_heard);
     wall_ms + Millis::from(facts.timeout_ms).saturating_sub(heard_ago).get()
-}
-
-fn connection_report(facts: &ConnectionInfo, now: MonoTime, wall_ms: i64) -> ConnectionReport {
-    let session = (facts.session != SessionId::NONE).then(|| SessionReport {
-        id: facts.session,
-        last_operation: facts.last_op.map_or(LastOperation::CreateSession, last_operation),
-        established_unix_ms: (wall_ms as u64).saturating_sub(facts.age_ms.get()),
-        timeout_ms: facts.timeout_ms,
-        last_cxid: facts.last_xid.map(|xid| xid.0),
-        last_zxid: (facts.last_zxid.0 >= 0).then_some(facts.last_zxid),
-        last_response_ms: facts.last_response_ago_ms.map_or(0, |ago| now.saturating_sub(ago).get()),
-        last_latency_ms: facts.last_latency_ms.into(),
-        latency_ms: latency_ms(facts),
-    });
-    ConnectionReport {
-        peer: facts.peer,
-        reading: facts.reading,
-        writing: facts.writing,
-        queued: facts.outstanding as u64,
-        received: facts.received,
-        sent: facts.sent,
-        session,
-    }
-}
-
-fn latency_ms(facts: &ConnectionInfo) -> Summary {
-    Summary {
-        count: facts.answered,
-        sum: facts.total_latency_ms,
-        min: facts.min_latency_ms.into(),
-        max: facts.max_latency_ms.into(),
-    }
-}
-
-pub(crate) fn last_operation(op: OpCode) -> LastOperation {
-    match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
-            LastOperation::Create
-        }
-        OpCode::Delete | OpCode::DeleteContainer => LastOperation::Delete,
-        OpCode::Exists => LastOperation::Exists,
-        OpCode::GetData => LastOperation::GetData,
-        OpCode::SetData => LastOperation::SetData,
-        OpCode::GetAcl => LastOperation::GetAcl,
-        OpCode::SetAcl => LastOperation::SetAcl,
-        OpCode::GetChildren | OpCode::GetChildren2 => LastOperation::GetChildren,
-        OpCode::Sync => LastOperation::Sync,
-        OpCode::Ping => LastOperation::Ping,
-        OpCode::Check => LastOperation::Check,
-        OpCode::Multi => LastOperation::Multi,
-        OpCode::Reconfig => LastOperation::Reconfig,
-        OpCode::CheckWatches => LastOperation::CheckWatches,
-        OpCode::RemoveWatches => LastOperation::RemoveWatches,
-        OpCode::MultiRead => LastOperation::MultiRead,
-        OpCode::Auth | OpCode::Sasl => LastOperation::None,
-        OpCode::SetWatches => LastOperation::SetWatches,
-        OpCode::SetWatches2 => LastOperation::SetWatches2,
-        OpCode::GetEphemerals => LastOperation::GetEphemerals,
-        OpCode::GetAllChildrenNumber => LastOperation::GetAllChildrenNumber,
-        OpCode::AddWatch => LastOperation::AddWatch,
-        OpCode::WhoAmI => LastOperation::WhoAmI,
-        OpCode::CreateSession => LastOperation::CreateSession,
-        OpCode::CloseSession => LastOperation::CloseSession,
-    }
 }

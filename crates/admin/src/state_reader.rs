@@ -11,11 +11,9 @@ use ostler_diagnosis::FullRecord;
 use ostler_engine::{CHILDREN_AT_ONCE, ConnectedClients, Recorder, SharedState};
 use ostler_platform::clock;
 use ostler_runtime::limits::memory::NoMemory;
-use ostler_tree::{Membership, Pin, State, Totals, View, ZnodeKey};
+use ostler_tree::{Membership, Pin, State, Totals, TreeDigest, View, ZnodeKey};
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Zxid};
 use parking_lot::RwLockReadGuard;
-
-use crate::reports::DigestReport;
 
 /// Interval between checks for the end of a long command: the time of about ten of its steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -117,10 +115,8 @@ impl StateReader {
     }
 
     /// Does not wait: a digest is recorded when its transaction completes.
-    pub(crate) fn digests(&self) -> Vec<DigestReport> {
-        let state = self.state.read();
-        let digests = state.tree_digest_history();
-        digests.map(|entry| DigestReport { zxid: entry.zxid, digest: entry.digest as i64 }).collect()
+    pub(crate) fn digests(&self) -> Vec<TreeDigest> {
+        self.state.read().tree_digest_history().copied().collect()
     }
 
     /// Pins the current znodes. Waits as [`read`](Self::read) does.

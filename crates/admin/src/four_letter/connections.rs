@@ -3,12 +3,13 @@
 use std::fmt::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
-use ostler_types::{Zxid, java};
+use ostler_engine::ConnectionInfo;
+use ostler_types::{Xid, java};
 
-use crate::reports::ConnectionReport;
+use crate::reports::{ConnectionReport, Detail};
 
 /// Formats the response to `cons`.
-pub fn cons(connections: &[ConnectionReport]) -> String {
+pub(super) fn cons(connections: &[ConnectionReport]) -> String {
     let mut out = String::new();
     for connection in connections {
         write_connection(&mut out, connection, Detail::Full);
@@ -17,36 +18,26 @@ pub fn cons(connections: &[ConnectionReport]) -> String {
     out
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Detail {
-    Brief,
-    Full,
-}
-
 pub(super) fn write_connection(out: &mut String, connection: &ConnectionReport, detail: Detail) {
-    let ConnectionReport { peer, queued, received, sent, session, .. } = connection;
-    let interest = connection.interest();
-    let _ =
-        write!(out, " {}[{interest:x}](queued={queued},recved={received},sent={sent}", JavaAddress(*peer));
-    if let (Detail::Full, Some(session)) = (detail, session) {
-        let _ = write!(
-            out,
-            ",sid={},lop={},est={},to={}",
-            session.id, session.last_operation, session.established_unix_ms, session.timeout_ms
-        );
-        if let Some(cxid) = session.last_cxid.filter(|&cxid| cxid >= 0) {
+    let ConnectionReport { info, established_unix_ms, last_response_ms } = connection;
+    let ConnectionInfo { outstanding, received, sent, session, timeout_ms, .. } = info;
+    let (peer, interest) = (JavaAddress(info.peer), connection.interest());
+    let _ = write!(out, " {peer}[{interest:x}](queued={outstanding},recved={received},sent={sent}");
+    if detail == Detail::Full && connection.has_session() {
+        let operation = connection.last_operation();
+        let _ = write!(out, ",sid={session},lop={operation},est={established_unix_ms},to={timeout_ms}");
+        // Negative xids, such as those of pings, are not shown.
+        if let Some(Xid(cxid @ 0..)) = info.last_xid {
             let _ = write!(out, ",lcxid={cxid:#x}");
         }
-        let latency = &session.latency_ms;
         let _ = write!(
             out,
-            ",lzxid={},lresp={},llat={},minlat={},avglat={},maxlat={}",
-            session.last_zxid.unwrap_or(Zxid(-1)),
-            session.last_response_ms,
-            session.last_latency_ms,
-            latency.min,
-            latency.sum.checked_div(latency.count).unwrap_or(0),
-            latency.max
+            ",lzxid={},lresp={last_response_ms},llat={},minlat={},avglat={},maxlat={}",
+            connection.last_zxid(),
+            info.last_latency_ms,
+            info.min_latency_ms,
+            connection.average_latency_ms(),
+            info.max_latency_ms
         );
     }
     out.push_str(")\n");
@@ -66,43 +57,59 @@ impl fmt::Display for JavaAddress {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use ostler_types::SessionId;
+pub(crate) mod tests {
+    use ostler_types::time::{Millis, MonoTime};
+    use ostler_types::{SessionId, Zxid};
+    use ostler_wire::OpCode;
 
     use super::*;
-    use crate::reports::{LastOperation, SessionReport, Summary};
 
-    pub(in crate::four_letter) fn fresh() -> ConnectionReport {
-        ConnectionReport {
+    fn report(info: ConnectionInfo) -> ConnectionReport {
+        ConnectionReport::new(info, MonoTime(2_109_736), 1_795_199_810_715)
+    }
+
+    pub(crate) fn fresh() -> ConnectionReport {
+        report(ConnectionInfo {
             peer: "127.0.0.1:43200".parse().unwrap(),
-            reading: false,
-            writing: false,
-            queued: 0,
+            session: SessionId::NONE,
+            timeout_ms: 0,
+            outstanding: 0,
             received: 1,
             sent: 0,
-            session: None,
-        }
+            age_ms: Millis(100),
+            last_op: None,
+            last_xid: None,
+            last_zxid: Zxid(-1),
+            last_response_ago_ms: None,
+            last_latency_ms: 0,
+            min_latency_ms: 0,
+            total_latency_ms: 0,
+            answered: 0,
+            last_heard: MonoTime::ZERO,
+            max_latency_ms: 0,
+            reading: false,
+            writing: false,
+            is_encrypted: false,
+        })
     }
 
     pub(in crate::four_letter) fn working() -> ConnectionReport {
-        ConnectionReport {
+        report(ConnectionInfo {
             peer: "127.0.0.1:43164".parse().unwrap(),
-            reading: true,
+            session: SessionId(0x1000011441c0000),
+            timeout_ms: 30_000,
             received: 309,
             sent: 311,
-            session: Some(SessionReport {
-                id: SessionId(0x1000011441c0000),
-                last_operation: LastOperation::GetData,
-                established_unix_ms: 1_795_199_810_615,
-                timeout_ms: 30_000,
-                last_cxid: Some(0x134),
-                last_zxid: Some(Zxid(0x132)),
-                last_response_ms: 2_109_731,
-                last_latency_ms: 0,
-                latency_ms: Summary { count: 309, sum: 200, min: 0, max: 10 },
-            }),
-            ..fresh()
-        }
+            last_op: Some(OpCode::GetData),
+            last_xid: Some(Xid(0x134)),
+            last_zxid: Zxid(0x132),
+            last_response_ago_ms: Some(Millis(5)),
+            total_latency_ms: 200,
+            answered: 309,
+            max_latency_ms: 10,
+            reading: true,
+            ..fresh().info
+        })
     }
 
     #[test]
@@ -119,9 +126,9 @@ pub(super) mod tests {
     #[test]
     fn after_crst_there_is_no_cxid_and_no_zxid() {
         let mut reset = working();
-        reset.session.as_mut().unwrap().last_cxid = None;
-        reset.session.as_mut().unwrap().last_zxid = None;
-        reset.session.as_mut().unwrap().last_operation = LastOperation::None;
+        reset.info.last_xid = None;
+        reset.info.last_zxid = Zxid(-1);
+        reset.info.last_op = Some(OpCode::Auth);
         let text = cons(&[reset]);
         assert!(text.contains(",lop=NA,est=1795199810615,to=30000,lzxid=0xffffffffffffffff,"), "{text}");
     }
@@ -132,8 +139,8 @@ pub(super) mod tests {
         assert_eq!(peer("[::1]:2181"), "/[0:0:0:0:0:0:0:1]:2181");
         assert_eq!(peer("[::ffff:10.0.0.1]:7"), "/10.0.0.1:7");
         let mut pinged = working();
-        pinged.session.as_mut().unwrap().last_cxid = Some(-2);
-        pinged.writing = true;
+        pinged.info.last_xid = Some(Xid(-2));
+        pinged.info.writing = true;
         let text = cons(&[pinged]);
         assert!(!text.contains("lcxid") && text.contains("[5]("), "{text}");
     }

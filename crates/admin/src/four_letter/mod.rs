@@ -24,14 +24,16 @@ mod settings;
 mod text_stream;
 mod watches;
 
-pub use connections::cons;
+use connections::cons;
+#[cfg(test)]
+pub(crate) use connections::tests::fresh as fresh_connection;
 pub use environment::{Environment, Memory, envi};
 pub use monitor::mntr;
 pub(crate) use monitor::mntr_verbatim;
 pub use not_serving::NotServingResponder;
 pub use paths::path;
 pub use reporter::Reporter;
-pub use server::{hash, isro, srvr, stat};
+pub(crate) use server::{hash, isro, srvr, stat};
 pub use sessions::dump;
 pub use settings::{conf, dirs};
 pub use watches::{wcha, wchc, wchp, wchs};

@@ -195,7 +195,7 @@ impl Reporter {
             }),
             Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
             Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),
-            Word::Hash => four_letter::hash(&server.digests()),
+            Word::Hash => four_letter::hash(&server.state.digests()),
             Word::Isro => four_letter::isro(server.metrics.mode()).to_owned(),
             Word::Mntr => four_letter::mntr(&server.metrics.table()),
             Word::Path => four_letter::path(server.query_workers(WorkerMessage::Paths).into_iter().flatten()),

@@ -5,10 +5,11 @@ use std::fmt::Write;
 use ostler_diagnosis::health::note;
 use ostler_diagnosis::survival::MemberReport;
 use ostler_runtime::stats::Mode;
+use ostler_tree::TreeDigest;
 
-use super::connections::{Detail, write_connection};
+use super::connections::write_connection;
 use super::number::java_double;
-use crate::reports::{ConnectionReport, DigestReport, ServerReport, VERSION};
+use crate::reports::{ConnectionReport, Detail, ServerReport, VERSION};
 
 /// Formats the response to `srvr`.
 pub fn srvr(server: &ServerReport) -> String {
@@ -21,7 +22,7 @@ pub fn srvr(server: &ServerReport) -> String {
 }
 
 /// Formats the response to `stat`: `srvr` with a line for each connection.
-pub fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
+pub(crate) fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
     let mut out = String::new();
     write_head(&mut out, server);
     out.push_str("Clients:\n");
@@ -42,10 +43,10 @@ pub fn isro(mode: Option<Mode>) -> &'static str {
     }
 }
 
-/// Formats the response to `hash`.
-pub fn hash(history: &[DigestReport]) -> String {
+/// Formats the response to `hash`. ZooKeeper prints a digest as a signed number.
+pub fn hash(history: &[TreeDigest]) -> String {
     history.iter().fold(String::new(), |mut out, entry| {
-        let _ = writeln!(out, "{:x}: {}", entry.zxid.0, entry.digest);
+        let _ = writeln!(out, "{:x}: {}", entry.zxid.0, entry.digest as i64);
         out
     })
 }
@@ -162,8 +163,8 @@ pub(super) mod tests {
 
     #[test]
     fn hash_is_hexadecimal_then_decimal() {
-        let history = [(0x80, 10_503_641_860), (0x100, -1)];
-        let history = history.map(|(zxid, digest)| DigestReport { zxid: Zxid(zxid), digest });
+        let history = [(0x80, 10_503_641_860), (0x100, u64::MAX)];
+        let history = history.map(|(zxid, digest)| TreeDigest { zxid: Zxid(zxid), version: 2, digest });
         assert_eq!(hash(&history), "80: 10503641860\n100: -1\n");
         assert_eq!(hash(&[]), "");
     }

@@ -2,7 +2,6 @@
 //! source.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use ostler_types::NodeId;
 
@@ -10,7 +9,6 @@ use super::Metrics;
 use super::table::tests::idle_metrics;
 use crate::four_letter;
 use crate::health::notes::server_report;
-use crate::reports::ConnectionReport;
 
 /// Returns the metrics of a leader with two followers.
 fn leader_metrics() -> Metrics {
@@ -106,20 +104,13 @@ const ON_LEADERS: [&str; 3] = ["zk_followers", "zk_synced_followers", "zk_pendin
 #[test]
 fn datadog_finds_its_metrics() {
     assert_eq!(four_letter::IMOK, "imok");
-    let peer: SocketAddr = "[::1]:2000".parse().unwrap();
-    let connection = ConnectionReport {
-        peer,
-        reading: true,
-        writing: false,
-        queued: 0,
-        received: 1,
-        sent: 2,
-        session: None,
-    };
+    let mut connection = four_letter::fresh_connection();
+    (connection.info.peer, connection.info.reading, connection.info.sent) =
+        ("[::1]:2000".parse().unwrap(), true, 2);
     for (metrics, mode) in [(idle_metrics(), "standalone"), (leader_metrics(), "leader")] {
         metrics.sources.frontends[0].received.set(7);
         metrics.sources.frontends[0].connections.set(2);
-        for connections in [vec![], vec![connection; 2]] {
+        for connections in [vec![], vec![connection.clone(); 2]] {
             let (figures, found) =
                 datadog(&four_letter::stat(&server_report(&metrics), &connections)).unwrap();
             assert_eq!((&figures[..7], &*found), (&[0.0, 0.0, 0.0, 7.0, 0.0, 2.0, 0.0][..], mode));

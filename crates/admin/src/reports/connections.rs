@@ -1,104 +1,88 @@
 //! The statistics of client connections.
 
-use std::fmt;
-use std::net::SocketAddr;
-
+use ostler_engine::ConnectionInfo;
+use ostler_types::time::MonoTime;
 use ostler_types::{SessionId, Zxid};
+use ostler_wire::OpCode;
 
-use super::Summary;
+/// The last operation of a connection without a session, or one that has no abbreviation.
+pub(crate) const NO_OPERATION: &str = "NA";
 
-/// One client connection.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ConnectionReport {
-    /// The client's address.
-    pub peer: SocketAddr,
-    /// Whether the server reads from the socket. False while the connection waits for this report or is throttled.
-    pub reading: bool,
-    /// Whether replies are waiting for space in the socket's send buffer.
-    pub writing: bool,
-    /// Requests received and not yet answered.
-    pub queued: u64,
-    /// Packets received.
-    pub received: u64,
-    /// Packets sent.
-    pub sent: u64,
-    /// The connection's session, once established.
-    pub session: Option<SessionReport>,
+/// One client connection, with the values that ZooKeeper derives from its statistics.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionReport {
+    pub(crate) info: ConnectionInfo,
+    pub(crate) established_unix_ms: u64,
+    /// Time of the last reply, in milliseconds since an arbitrary origin. 0 if no reply has been sent.
+    pub(crate) last_response_ms: u64,
 }
 
 impl ConnectionReport {
+    /// The ages in `info` are relative to `now`.
+    pub(crate) fn new(info: ConnectionInfo, now: MonoTime, wall_ms: i64) -> ConnectionReport {
+        ConnectionReport {
+            established_unix_ms: (wall_ms as u64).saturating_sub(info.age_ms.get()),
+            last_response_ms: info.last_response_ago_ms.map_or(0, |ago| now.saturating_sub(ago).get()),
+            info,
+        }
+    }
+
+    pub(crate) fn has_session(&self) -> bool {
+        self.info.session != SessionId::NONE
+    }
+
     /// The interest set of `java.nio.channels.SelectionKey`: OP_READ is 1, OP_WRITE is 4.
     pub(crate) fn interest(&self) -> u8 {
-        u8::from(self.reading) | (u8::from(self.writing) << 2)
+        u8::from(self.info.reading) | (u8::from(self.info.writing) << 2)
+    }
+
+    pub(crate) fn last_operation(&self) -> &'static str {
+        abbreviation(self.info.last_op.unwrap_or(OpCode::CreateSession))
+    }
+
+    /// It is -1 after `crst`.
+    pub(crate) fn last_zxid(&self) -> Zxid {
+        self.info.last_zxid.max(Zxid(-1))
+    }
+
+    pub(crate) fn average_latency_ms(&self) -> u64 {
+        self.info.total_latency_ms.checked_div(self.info.answered).unwrap_or(0)
     }
 }
 
-/// Statistics of a connection that has a session.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct SessionReport {
-    pub id: SessionId,
-    /// The last request answered.
-    pub last_operation: LastOperation,
-    /// Time at which the connection was established, in Unix milliseconds.
-    pub established_unix_ms: u64,
-    /// The negotiated session timeout, in milliseconds.
-    pub timeout_ms: u32,
-    /// xid of the last request answered; the handshake counts as 0. Negative xids, such as those of pings, are not
-    /// shown. `None` after `crst`.
-    pub last_cxid: Option<i32>,
-    /// zxid of the last reply. `None` after `crst`.
-    pub last_zxid: Option<Zxid>,
-    /// Time of the last reply, in milliseconds since an arbitrary origin. 0 if no reply has been sent.
-    pub last_response_ms: u64,
-    /// Latency of the last request, in milliseconds.
-    pub last_latency_ms: u64,
-    /// Latency of all requests, in milliseconds.
-    pub latency_ms: Summary,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Brief,
+    Full,
 }
 
-macro_rules! operations {
-    ($($(#[$doc:meta])* $variant:ident = $code:literal,)*) => {
-        /// A request type, displayed with its abbreviation in `cons`.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum LastOperation {
-            $($(#[$doc])* $variant,)*
-        }
-
-        impl fmt::Display for LastOperation {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(match self {
-                    $(LastOperation::$variant => $code,)*
-                })
-            }
-        }
-    };
-}
-
-operations! {
-    /// No request yet, or one without an abbreviation.
-    None = "NA",
-    CreateSession = "SESS",
-    Ping = "PING",
-    Create = "CREA",
-    Delete = "DELE",
-    Exists = "EXIS",
-    GetData = "GETD",
-    SetData = "SETD",
-    GetAcl = "GETA",
-    SetAcl = "SETA",
-    GetChildren = "GETC",
-    GetAllChildrenNumber = "GETACN",
-    Sync = "SYNC",
-    Multi = "MULT",
-    MultiRead = "MLTR",
-    Check = "CHEC",
-    Reconfig = "RECO",
-    SetWatches = "SETW",
-    SetWatches2 = "STW2",
-    AddWatch = "ADDW",
-    CheckWatches = "CHKW",
-    RemoveWatches = "REMW",
-    GetEphemerals = "GETE",
-    WhoAmI = "HOMI",
-    CloseSession = "CLOS",
+/// Returns ZooKeeper's name for an operation in `cons`.
+pub(crate) fn abbreviation(op: OpCode) -> &'static str {
+    match op {
+        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => "CREA",
+        OpCode::Delete | OpCode::DeleteContainer => "DELE",
+        OpCode::Exists => "EXIS",
+        OpCode::GetData => "GETD",
+        OpCode::SetData => "SETD",
+        OpCode::GetAcl => "GETA",
+        OpCode::SetAcl => "SETA",
+        OpCode::GetChildren | OpCode::GetChildren2 => "GETC",
+        OpCode::Sync => "SYNC",
+        OpCode::Ping => "PING",
+        OpCode::Check => "CHEC",
+        OpCode::Multi => "MULT",
+        OpCode::Reconfig => "RECO",
+        OpCode::CheckWatches => "CHKW",
+        OpCode::RemoveWatches => "REMW",
+        OpCode::MultiRead => "MLTR",
+        OpCode::Auth | OpCode::Sasl => NO_OPERATION,
+        OpCode::SetWatches => "SETW",
+        OpCode::SetWatches2 => "STW2",
+        OpCode::GetEphemerals => "GETE",
+        OpCode::GetAllChildrenNumber => "GETACN",
+        OpCode::AddWatch => "ADDW",
+        OpCode::WhoAmI => "HOMI",
+        OpCode::CreateSession => "SESS",
+        OpCode::CloseSession => "CLOS",
+    }
 }

@@ -5,6 +5,6 @@ pub(crate) mod paths;
 mod server;
 mod sessions;
 
-pub use connections::{ConnectionReport, LastOperation, SessionReport};
-pub use server::{DataSizes, DigestReport, ServerReport, Summary, VERSION, WatchTotals};
+pub(crate) use connections::{ConnectionReport, Detail, NO_OPERATION, abbreviation};
+pub use server::{DataSizes, ServerReport, Summary, VERSION, WatchTotals};
 pub use sessions::{ConnectionDeadline, DumpReport, SessionDeadline, Sessions};

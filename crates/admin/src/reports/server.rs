@@ -41,15 +41,6 @@ pub struct ServerReport {
     pub notes: Vec<Note>,
 }
 
-/// An entry in the history of ZooKeeper's tree digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DigestReport {
-    /// The transaction after which the digest was taken.
-    pub zxid: Zxid,
-    /// The digest; ZooKeeper prints it as a signed number.
-    pub digest: i64,
-}
-
 /// Locations and sizes of the data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataSizes {

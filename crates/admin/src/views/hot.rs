@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::cache::Cached;
-use crate::handle::{ServerHandle, last_operation};
+use crate::handle::ServerHandle;
 use crate::metrics::rounded;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
+use crate::reports::abbreviation;
 use crate::reports::paths::{rate, sum};
 
 /// Number of entries per list that each server reports. It exceeds the number shown because the lists are merged.
@@ -115,7 +116,7 @@ fn clients(server: &ServerHandle, counts: &RequestCounts) -> Vec<BusyClient> {
         address: connection.peer.to_string(),
         received_per_s: rounded(rate),
         queued: connection.outstanding,
-        last_operation: connection.last_op.map(|op| last_operation(op).to_string()).unwrap_or_default(),
+        last_operation: connection.last_op.map_or("", abbreviation).to_owned(),
     };
     rates.into_iter().take(REPORTED).map(client).collect()
 }

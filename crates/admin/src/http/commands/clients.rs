@@ -10,7 +10,9 @@ use serde::Serialize;
 use super::reply::write_map;
 use super::streamed::Parts;
 use crate::handle::ServerHandle;
-use crate::reports::{ConnectionReport, DumpReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
+use crate::reports::{
+    ConnectionReport, Detail, DumpReport, NO_OPERATION, SessionDeadline, Sessions, WatchTotals,
+};
 use crate::watch_scan::{self, Workers};
 
 /// Summary of one connection.
@@ -26,25 +28,19 @@ struct Connection {
 }
 
 /// The additional fields of the full response.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Session {
     session_id: i64,
-    last_operation: String,
+    last_operation: &'static str,
     established: u64,
     session_timeout: u32,
     last_cxid: i64,
     last_zxid: i64,
     last_response_time: u64,
-    last_latency: u64,
-    min_latency: u64,
+    last_latency: u32,
+    min_latency: u32,
     avg_latency: u64,
-    max_latency: u64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Detail {
-    Brief,
-    Full,
+    max_latency: u32,
 }
 
 /// The plaintext and TLS connections.
@@ -57,8 +53,8 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn of(server: &ServerHandle, detail: Detail) -> Connections {
         let (mut connections, mut secure_connections) = (Vec::new(), Vec::new());
-        for (report, is_encrypted) in server.connections_with_encryption() {
-            let list = if is_encrypted { &mut secure_connections } else { &mut connections };
+        for report in server.connections() {
+            let list = if report.info.is_encrypted { &mut secure_connections } else { &mut connections };
             list.push(Connection::new(&report, detail));
         }
         Connections { connections, secure_connections }
@@ -67,13 +63,13 @@ impl Connections {
 
 impl Connection {
     fn new(report: &ConnectionReport, detail: Detail) -> Connection {
-        let peer = canonical(report.peer);
+        let peer = canonical(report.info.peer);
         Connection {
             remote_socket_address: peer.to_string(),
             interest_ops: report.interest(),
-            outstanding_requests: report.queued,
-            packets_received: report.received,
-            packets_sent: report.sent,
+            outstanding_requests: report.info.outstanding as u64,
+            packets_received: report.info.received,
+            packets_sent: report.info.sent,
             session: (detail == Detail::Full).then(|| Session::new(report)),
         }
     }
@@ -82,20 +78,27 @@ impl Connection {
 impl Session {
     /// The fields have placeholder values until the connection has a session.
     fn new(report: &ConnectionReport) -> Session {
-        let session = report.session.as_ref();
-        let latency = session.map(|session| session.latency_ms).unwrap_or_default();
+        if !report.has_session() {
+            return Session {
+                last_operation: NO_OPERATION,
+                last_cxid: -1,
+                last_zxid: -1,
+                ..Session::default()
+            };
+        }
+        let info = &report.info;
         Session {
-            session_id: session.map_or(0, |session| session.id.0),
-            last_operation: session.map_or(LastOperation::None, |session| session.last_operation).to_string(),
-            established: session.map_or(0, |session| session.established_unix_ms),
-            session_timeout: session.map_or(0, |session| session.timeout_ms),
-            last_cxid: session.and_then(|session| session.last_cxid).unwrap_or(-1).into(),
-            last_zxid: session.and_then(|session| session.last_zxid).map_or(-1, |zxid| zxid.0),
-            last_response_time: session.map_or(0, |session| session.last_response_ms),
-            last_latency: session.map_or(0, |session| session.last_latency_ms),
-            min_latency: latency.min,
-            avg_latency: latency.sum.checked_div(latency.count).unwrap_or(0),
-            max_latency: latency.max,
+            session_id: info.session.0,
+            last_operation: report.last_operation(),
+            established: report.established_unix_ms,
+            session_timeout: info.timeout_ms,
+            last_cxid: info.last_xid.map_or(-1, |xid| xid.0.into()),
+            last_zxid: report.last_zxid().0,
+            last_response_time: report.last_response_ms,
+            last_latency: info.last_latency_ms,
+            min_latency: info.min_latency_ms,
+            avg_latency: report.average_latency_ms(),
+            max_latency: info.max_latency_ms,
         }
     }
 }

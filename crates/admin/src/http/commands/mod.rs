@@ -21,7 +21,7 @@ use ostler_runtime::stats::Mode;
 use ostler_types::AuthId;
 use ostler_values::boolean;
 
-use self::clients::{Connections, Detail};
+use self::clients::Connections;
 use self::reply::{NoFields, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
 use super::access::Need;
@@ -31,6 +31,7 @@ use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::demand::{self, Demand};
 use crate::four_letter;
 use crate::handle::ServerHandle;
+use crate::reports::Detail;
 use crate::state_reader::QueryError;
 
 /// Time for which a list waits for the end of others. A four-letter word waits as long for a client that does not read.

@@ -3,16 +3,16 @@
 use ostler_config::ServerConfig;
 use ostler_engine::ProposalSizes;
 use ostler_runtime::stats::Mode;
-use ostler_tree::TREE_DIGEST_VERSION;
+use ostler_tree::{TREE_DIGEST_VERSION, TreeDigest};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::clients::{Connections, Detail};
+use super::clients::Connections;
 use super::reply::Ordered;
 use crate::four_letter::{self, Environment, Memory};
 use crate::handle::ServerHandle;
 use crate::health::notes::server_report;
-use crate::reports::{DigestReport, ServerReport, VERSION};
+use crate::reports::{Detail, ServerReport, VERSION};
 
 #[derive(Serialize)]
 pub(super) struct Configuration {
@@ -97,9 +97,12 @@ struct Digest {
 }
 
 pub(super) fn hash(server: &ServerHandle) -> Ordered<Vec<impl Serialize>> {
-    let digest =
-        |DigestReport { zxid, digest }| Digest { zxid: zxid.0, digest_version: TREE_DIGEST_VERSION, digest };
-    Ordered(vec![("digests".to_owned(), server.digests().into_iter().map(digest).collect())])
+    let digest = |TreeDigest { zxid, digest, .. }| Digest {
+        zxid: zxid.0,
+        digest_version: TREE_DIGEST_VERSION,
+        digest: digest as i64,
+    };
+    Ordered(vec![("digests".to_owned(), server.state.digests().into_iter().map(digest).collect())])
 }
 
 #[derive(Serialize)]

@@ -239,17 +239,14 @@ fn demand_of(word: Word) -> Demand {
     }
 }
 
-/// Formats each group as a list, and joins those. Returns the empty line that ends the list. An incomplete list has none, and ends with
+/// Writes the groups of a list. Returns the empty line that ends the list. An incomplete list has none, and ends with
 /// the reason if memory has ended.
 fn write_groups<G>(
     stream: &mut impl Write,
     groups: impl IntoIterator<Item = io::Result<G>>,
-    format: impl Fn([G; 1]) -> String,
+    format: impl Fn(G) -> String,
 ) -> String {
-    let written = groups.into_iter().try_for_each(|group| {
-        let list = format([group?]);
-        stream.write_all(list.strip_suffix('\n').unwrap_or(&list).as_bytes())
-    });
+    let written = groups.into_iter().try_for_each(|group| stream.write_all(format(group?).as_bytes()));
     match written.map_err(io::Error::downcast) {
         Ok(()) => "\n".to_owned(),
         Err(Ok(error)) => refusal(error) + "\n",
@@ -269,15 +266,16 @@ mod tests {
 
     #[test]
     fn groups_are_joined_to_one_list_that_ends_only_if_it_is_complete() {
-        let groups = [("/a", [SessionId(1)]), ("/b", [SessionId(2)])];
+        let groups = [("/a".to_owned(), vec![SessionId(1)]), ("/b".to_owned(), vec![SessionId(2)])];
         let mut text = Vec::new();
-        let end = write_groups(&mut text, groups.map(Ok), four_letter::wchp);
-        assert_eq!(String::from_utf8(text).unwrap() + &end, four_letter::wchp(groups));
-        assert_eq!(write_groups(&mut &mut [0; 9][..], groups.map(Ok), four_letter::wchp), "");
+        let end = write_groups(&mut text, groups.clone().map(Ok), four_letter::wchp);
+        assert_eq!(String::from_utf8(text).unwrap() + &end, "/a\n\t0x1\n/b\n\t0x2\n\n");
+        assert_eq!(write_groups(&mut Vec::new(), [], four_letter::wchp), "\n");
+        assert_eq!(write_groups(&mut &mut [0; 9][..], groups.clone().map(Ok), four_letter::wchp), "");
         assert_eq!(
             write_groups(
                 &mut Vec::new(),
-                [Ok(groups[0]), Err(io::ErrorKind::TimedOut.into())],
+                [Ok(groups[0].clone()), Err(io::ErrorKind::TimedOut.into())],
                 four_letter::wchp
             ),
             ""

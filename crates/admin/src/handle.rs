@@ -23,6 +23,7 @@ use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_tree::{Session, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{AuthId, SessionId};
+use serde_json::Value;
 
 use crate::demand::{CLIENT_BYTES, Demand, RECORD_BYTES, TEXT_COPIES, of_appending};
 use crate::metrics::Metrics;
@@ -317,6 +318,15 @@ impl ServerHandle {
             next = rest.next().map(|(session, _)| session);
         }
         Ok(collected)
+    }
+
+    /// Returns the settings that have a value, as text.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (&'static str, String)> {
+        ostler_config::shown(&self.config).into_iter().filter_map(|(name, value)| match value {
+            Value::Null => None,
+            Value::String(text) => Some((name, text)),
+            other => Some((name, other.to_string())),
+        })
     }
 
     /// Returns the data of `/zookeeper/config`.

@@ -38,9 +38,7 @@ pub(crate) enum Check {
 }
 
 pub(crate) const ALIVE: &[Check] = &[Check::Threads];
-
 pub(crate) const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk, Check::Drain];
-
 pub(crate) const HEALTHY: &[Check] = &[
     Check::Threads,
     Check::Data,

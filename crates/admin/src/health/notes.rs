@@ -66,15 +66,8 @@ fn notes(metrics: &Metrics) -> Vec<Note> {
     notes.extend(metrics.outlook_notes());
     notes.extend(noted(Kind::Migration, migration.note().map(Reason::parse).or(trial)));
     notes.extend(session_notes(metrics));
-    notes.extend(
-        metrics
-            .sources
-            .state
-            .membership()
-            .pending
-            .is_some()
-            .then(|| Note::new(Kind::MembershipChange, MEMBERS_CHANGE, "")),
-    );
+    let is_changing = metrics.sources.state.membership().pending.is_some();
+    notes.extend(is_changing.then(|| Note::new(Kind::MembershipChange, MEMBERS_CHANGE, "")));
     notes
 }
 

@@ -18,14 +18,10 @@ const SAMPLED_MS: i64 = 500;
 
 /// Adds this server's point to the journal, if one is due.
 pub(crate) fn sample(history: &History, now_ms: i64) {
+    let metrics = &history.server.metrics;
     // Replaying the log is not traffic.
-    let is_replaying = !history.server.metrics.status().serving;
-    let sample = history
-        .server
-        .metrics
-        .sampler
-        .record(history.server.server_id(), now_ms, || history.server.metrics.sample());
-    if let Some(sample) = sample {
+    let is_replaying = !metrics.status().serving;
+    if let Some(sample) = metrics.sampler.record(history.server.server_id(), now_ms, || metrics.sample()) {
         let mut journal = history.journal.lock();
         journal.add_sample(Sample {
             transactions_per_s: sample.transactions_per_s.filter(|_| !is_replaying),

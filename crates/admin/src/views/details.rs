@@ -5,7 +5,6 @@ use std::path::Path;
 use ostler_tree::Totals;
 use ostler_types::ServerId;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::handle::ServerHandle;
 use crate::metrics::{self, Metrics, Number, rounded};
@@ -76,14 +75,7 @@ impl Details {
             disk("dataDir", &data.data_dir, sizes.snapshot_bytes),
             disk("dataLogDir", &data.data_log_dir, sizes.log_bytes),
         ];
-        let setting = |(name, value): (&str, Value)| {
-            let value = match value {
-                Value::Null => return None,
-                Value::String(text) => text,
-                other => other.to_string(),
-            };
-            Some(Setting { name: name.to_owned(), value })
-        };
+        let setting = |(name, value): (&str, String)| Setting { name: name.to_owned(), value };
         Details {
             memory: Memory {
                 used_bytes: usage.map_or_else(|| resident_bytes(&server.metrics), |usage| usage.used),
@@ -103,7 +95,7 @@ impl Details {
                 snapshot_index: server.newest_snapshot().map(|snapshot| snapshot.meta.index),
                 fsync_p99_ms: server.metrics.fsync_p99_ms().map(rounded),
             },
-            settings: Some(ostler_config::shown(&server.config).into_iter().filter_map(setting).collect()),
+            settings: Some(server.settings().map(setting).collect()),
         }
     }
 

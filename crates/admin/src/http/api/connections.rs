@@ -34,7 +34,7 @@ pub(super) fn own(context: &Context) -> Result<ConnectedClients> {
     Ok(context.server.recorder.open_connections().report(&*context.server.state.read()?, is_healthy))
 }
 
-pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn list(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     let Replies { answers, no_answer } = query_all(&context.server, &PeerQuery::Connections, own(context)?);
     ApiResponse::json(&json!({ "servers": answers, "no_answer": no_answer }))

@@ -3,9 +3,10 @@
 use super::call::{ApiResponse, Call};
 use crate::history::charts::Charts;
 use crate::http::Context;
+use crate::http::access::Caller;
 use crate::http::error::Result;
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     ApiResponse::json(&*context.caches.charts.get(|| Charts::gather(&context.history)))
 }

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
 use crate::http::Context;
+use crate::http::access::Caller;
 use crate::http::error::Result;
 use crate::peer_query::NoAnswer;
 use crate::reports::paths::rate;
@@ -22,15 +23,13 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let limit = query.limit()?;
     query.finish()?;
-    let all = context
-        .caches
-        .hot
-        .get(|| EnsembleLoad::gather(&context.server, context.caches.own_load(&context.server)));
-    let sizes = context.caches.sizes.try_get(|| Sizes::measure(&context.server))?;
+    let Context { server, caches, .. } = context;
+    let all = caches.hot.get(|| EnsembleLoad::gather(server, caches.own_load(server)));
+    let sizes = caches.sizes.try_get(|| Sizes::measure(server))?;
     ApiResponse::json(&Page {
         now_ms: all.now_ms,
         busiest_paths: all.top(limit, rate),

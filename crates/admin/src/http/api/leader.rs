@@ -25,7 +25,7 @@ struct Body<T> {
     server: T,
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     let view = context.server.metrics.service();
     let members: Vec<Value> =

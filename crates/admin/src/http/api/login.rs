@@ -84,17 +84,14 @@ struct Credentials {
 }
 
 pub(super) fn login(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
-    let (logins, mut caller) =
-        (&context.credentials.logins, anonymous(&call.parts.headers, &call.client, context));
-    context
-        .policy
-        .check_connection(&call.client)
-        .map_err(|denial| denial.error(&caller, &context.credentials.settings()))?;
+    let (logins, settings) = (&context.credentials.logins, context.credentials.settings());
+    let mut caller = anonymous(&call.parts.headers, &call.client, context);
+    context.policy.check_connection(&call.client).map_err(|denial| denial.error(&caller, &settings))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: expected a name without a colon"));
     }
-    let (schemes, settings) = (Schemes { digest: true, sasl: true }, context.credentials.settings());
+    let schemes = Schemes { digest: true, sasl: true };
     let address = context.client_address(&call.parts.headers, &call.client);
     let login = log_in(format!("{user}:{password}").as_bytes(), schemes, address, context)?;
     if let Some(old) = token_of(&call.parts.headers) {
@@ -119,8 +116,6 @@ pub(super) fn logout(call: &Call, _: &Caller, context: &Context) -> Result<ApiRe
 
 fn cookie(call: &Call, token: &str, more: &str) -> String {
     let secure = if call.client.is_encrypted { "; Secure" } else { "" };
-    format!(
-        "{}={token}; Path=/api/; HttpOnly; SameSite=Strict{secure}{more}",
-        cookie_name(&call.parts.headers)
-    )
+    let name = cookie_name(&call.parts.headers);
+    format!("{name}={token}; Path=/api/; HttpOnly; SameSite=Strict{secure}{more}")
 }

@@ -6,13 +6,13 @@ use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
 use crate::http::Context;
+use crate::http::access::Caller;
 use crate::http::error::{ApiError, Result};
 use crate::peer_query::NoAnswer;
 use crate::views::losses::{EnsembleLosses, Point, points};
 
 /// Default length of the time range.
 pub(super) const DAY_MS: i64 = 24 * 3_600_000;
-
 /// Maximum number of points in the timeline.
 const MAX_POINTS: i64 = 288;
 /// Available bucket widths: 1, 5, 10 and 30 minutes, 1 and 6 hours, and a day.
@@ -33,7 +33,7 @@ struct Timeline<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let now_ms = clock::wall_ms();
     let until_ms = query.number("until_ms")?.unwrap_or(now_ms);

@@ -55,23 +55,21 @@ type Row = (&'static str, Method, Need, Demand, Handler);
 
 /// Every resource below [`ROOT`], with the access and the memory that it requires. The rows of one resource are adjacent.
 static RESOURCES: &[Row] = &[
-    ("connections", Method::GET, Need::Admin, Demand::Sessions, |call, _, context| {
-        connections::list(call, context)
-    }),
+    ("connections", Method::GET, Need::Admin, Demand::Sessions, connections::list),
     ("connections/*", Method::DELETE, Need::Super, Demand::Fixed, connections::close),
     ("drain", Method::POST, Need::Admin, Demand::Fixed, leader::drain),
     ("drain", Method::DELETE, Need::Admin, Demand::Fixed, leader::drain),
     // The handler leaves out the clients unless the caller is an administrator.
     ("events", Method::GET, Need::Nothing, Demand::Fixed, events::get),
-    ("history", Method::GET, Need::Nothing, Demand::Fixed, |call, _, context| history::get(call, context)),
-    ("hot", Method::GET, Need::Admin, Demand::Connections, |call, _, context| hot::get(call, context)),
-    ("leader", Method::GET, Need::Nothing, Demand::Fixed, |call, _, context| leader::get(call, context)),
+    ("history", Method::GET, Need::Nothing, Demand::Fixed, history::get),
+    ("hot", Method::GET, Need::Admin, Demand::Connections, hot::get),
+    ("leader", Method::GET, Need::Nothing, Demand::Fixed, leader::get),
     ("leader", Method::POST, Need::Admin, Demand::Fixed, leader::move_leader),
     // The handler leaves out the addresses unless the caller is an administrator.
     ("load", Method::GET, Need::Nothing, Demand::Fixed, load::get),
     ("login", Method::POST, Need::Nothing, Demand::Fixed, login::login),
     ("logout", Method::POST, Need::Nothing, Demand::Fixed, login::logout),
-    ("losses", Method::GET, Need::Admin, Demand::AllRecords, |call, _, context| losses::get(call, context)),
+    ("losses", Method::GET, Need::Admin, Demand::AllRecords, losses::get),
     // The Helm chart's pods read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, Demand::Fixed, members::get),
     ("members", Method::POST, Need::Znodes, Demand::Fixed, members::set),
@@ -80,21 +78,15 @@ static RESOURCES: &[Row] = &[
     ("search", Method::GET, Need::Znodes, Demand::Fixed, tree::search::get),
     // The handler leaves out the settings unless the caller may read `conf`.
     ("servers/*", Method::GET, Need::Nothing, Demand::Fixed, servers::get),
-    ("sessions", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| {
-        sessions::list(call, context)
-    }),
-    ("sessions/*", Method::GET, Need::Admin, Demand::Stepwise, |call, caller, context| {
-        sessions::explain(call.id(), call, caller, context)
-    }),
-    ("sessions/*", Method::DELETE, Need::Super, Demand::Fixed, |call, caller, context| {
-        sessions::end(call.id(), caller, context)
-    }),
+    ("sessions", Method::GET, Need::Admin, Demand::Stepwise, sessions::list),
+    ("sessions/*", Method::GET, Need::Admin, Demand::Stepwise, sessions::explain),
+    ("sessions/*", Method::DELETE, Need::Super, Demand::Fixed, sessions::end),
     ("tenants", Method::GET, Need::Admin, Demand::Fixed, tenants::list),
     ("tenants", Method::POST, Need::Super, Demand::Fixed, tenants::changes::add),
     ("tenants", Method::PUT, Need::Super, Demand::Fixed, tenants::changes::set),
     ("tenants", Method::DELETE, Need::Super, Demand::Fixed, tenants::changes::remove),
     ("whoami", Method::GET, Need::Nothing, Demand::Fixed, login::whoami),
-    ("words/*", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| relay::get(call, context)),
+    ("words/*", Method::GET, Need::Admin, Demand::Stepwise, relay::get),
     ("znode", Method::GET, Need::Znodes, Demand::Fixed, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, Demand::Fixed, tree::changes::create),
     ("znode", Method::PUT, Need::Znodes, Demand::Fixed, tree::changes::set),
@@ -103,15 +95,11 @@ static RESOURCES: &[Row] = &[
     ("znode/changes", Method::GET, Need::Znodes, Demand::Fixed, tree::change_history::get),
     ("znode/children", Method::GET, Need::Znodes, Demand::Fixed, tree::children::get),
     ("znode/data", Method::GET, Need::Znodes, Demand::Fixed, tree::znode::download),
-    ("znode/deletion", Method::GET, Need::Admin, Demand::Fixed, |call, _, context| {
-        tree::change_history::deletion(call, context)
-    }),
+    ("znode/deletion", Method::GET, Need::Admin, Demand::Fixed, tree::change_history::deletion),
     // The handler leaves out the clients unless the caller is an administrator.
     ("znode/lock", Method::GET, Need::Znodes, Demand::Stepwise, tree::lock::get),
     ("znode/subtree", Method::GET, Need::Znodes, Demand::Stepwise, tree::subtree::get),
-    ("znode/watchers", Method::GET, Need::Admin, Demand::Stepwise, |call, _, context| {
-        tree::watchers::get(call, context)
-    }),
+    ("znode/watchers", Method::GET, Need::Admin, Demand::Stepwise, tree::watchers::get),
 ];
 
 /// Registers the API's routes.

@@ -15,6 +15,7 @@ use serde_json::json;
 use super::call::{ApiResponse, Call};
 use crate::demand::{TEXT_COPIES, refusal};
 use crate::four_letter::Reporter;
+use crate::http::access::Caller;
 use crate::http::error::ApiError;
 use crate::http::response::{JSON, plain};
 use crate::http::{Context, Request, Response, Routes, reply};
@@ -96,7 +97,7 @@ fn word(request: &Request, context: &Context) -> Response {
     }
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse, ApiError> {
+pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse, ApiError> {
     call.query().finish()?;
     ApiResponse::json(&answer(call.id(), context).map_err(ApiError::bad_request)?)
 }

@@ -38,13 +38,8 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message, "See /api/v1/members for the members.")
     })?;
     let mut no_answer = Vec::new();
-    let mut details = match query_each(
-        &context.server,
-        &Vec::from_iter(peer(server, context)),
-        &PeerQuery::Details,
-    )
-    .pop()
-    {
+    let peer = Vec::from_iter((server != context.server.recorder.server()).then_some(server));
+    let mut details = match query_each(&context.server, &peer, &PeerQuery::Details).pop() {
         None => Some(context.caches.own_details(&context.server)),
         Some((server, reply)) => {
             reply.map_err(|failure| no_answer.push(NoAnswer { server, error: failure.to_string() })).ok()
@@ -60,9 +55,4 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     let problems = overview.health.problems.iter();
     let problems = problems.filter(|problem| problem.server.is_none_or(|id| id == member.id)).collect();
     ApiResponse::json(&Page { now_ms: clock::wall_ms(), member, problems, details, no_answer })
-}
-
-/// Returns `server`, unless it is this one.
-fn peer(server: ServerId, context: &Context) -> Option<ServerId> {
-    (server != context.server.recorder.server()).then_some(server)
 }

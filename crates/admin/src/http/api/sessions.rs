@@ -208,7 +208,7 @@ struct Row<'a> {
     found: Option<&'a PathMatch>,
 }
 
-pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(super) fn list(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
@@ -291,9 +291,9 @@ pub(super) fn record_of(id: &str, context: &Context) -> Vec<u8> {
     json.unwrap_or_else(|| b"null".to_vec())
 }
 
-pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+pub(super) fn explain(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    let session = parse(id)?;
+    let session = parse(call.id())?;
     let Replies { answers, mut no_answer } = query_all(
         &context.server,
         &PeerQuery::Session(session.to_string()),
@@ -360,8 +360,8 @@ fn no_session(session: SessionId) -> ApiError {
 }
 
 /// Kills a session, like `ostler session kill`.
-pub(super) fn end(id: &str, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let session = parse(id)?;
+pub(super) fn end(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let session = parse(call.id())?;
     let path = format!("{RECORDS}/{session}");
     let request = Request::Delete { path: (&*path).into(), version: -1 };
     match Session::open(caller, &context.server)?.change(&request, &path) {

@@ -73,14 +73,7 @@ pub(super) fn initial_configuration(server: &ServerHandle) -> InitialConfigurati
 /// Returns the effective settings under the names of ZooKeeper's system properties, and Java's standard properties for
 /// the process.
 pub(super) fn system_properties(server: &ServerHandle) -> Ordered<String> {
-    let settings = ostler_config::shown(&server.config).into_iter().filter_map(|(name, value)| {
-        let value = match value {
-            Value::Null => return None,
-            Value::String(text) => text,
-            other => other.to_string(),
-        };
-        Some((format!("zookeeper.{name}"), value))
-    });
+    let settings = server.settings().map(|(name, value)| (format!("zookeeper.{name}"), value));
     let Ordered(environment) = environment();
     let is_javas = |name: &str| ["java.io.", "os.", "user."].iter().any(|group| name.starts_with(group));
     let mut all: Vec<_> =

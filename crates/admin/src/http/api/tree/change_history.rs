@@ -51,7 +51,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
 }
 
 /// Starts or polls the search for a znode's last deletion.
-pub(in super::super) fn deletion(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(in super::super) fn deletion(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut given = call.query();
     let path = given.path(None)?;
     let depth = given.word("depth", &[("all", SearchDepth::All), ("memory", SearchDepth::Memory)])?;

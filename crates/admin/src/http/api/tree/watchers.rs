@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::demand::Demand;
 use crate::http::Context;
+use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
 use crate::http::error::Result;
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
@@ -41,7 +42,7 @@ pub(in super::super) fn local(path: &str, context: &Context) -> Vec<Watcher> {
     replies.into_iter().flatten().map(watcher).collect()
 }
 
-pub(in super::super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
+pub(in super::super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let (path, limit) = (query.path(None)?, query.limit()?);
     query.finish()?;

@@ -435,10 +435,6 @@ impl SuperDigest {
         (!user.is_empty() && !digest.is_empty() && ends_with_digest).then(|| SuperDigest(text.to_owned()))
     }
 
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
     /// The texts to compare with `user:base64(hash)` of a client's credentials. A comma before a colon belongs to the user's name.
     pub fn all(&self) -> Vec<String> {
         let (mut all, mut rest) = (Vec::new(), &*self.0);

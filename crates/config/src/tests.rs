@@ -156,7 +156,7 @@ fn settings_are_read_into_their_fields() {
     assert_eq!(config.data.snapshot_after_log_bytes, None);
     let digest = config.auth.digest.unwrap();
     assert_eq!(digest.algorithm, DigestAlgorithm::Sha256);
-    assert_eq!(digest.super_digest.unwrap().as_str(), "super:abc=");
+    assert_eq!(digest.super_digest.unwrap().all(), ["super:abc="]);
     let throttle = config.listen.throttle.unwrap();
     assert_eq!((throttle.new_session_cost.get(), throttle.renew_session_cost.get()), (3, 2));
     assert_eq!(config.tree.cleaner.max_never_used, Some(Duration::from_millis(5)));

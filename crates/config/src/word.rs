@@ -156,9 +156,6 @@ impl fmt::Display for Word {
 pub struct Whitelist(u32);
 
 impl Whitelist {
-    /// The empty set.
-    pub const NONE: Whitelist = Whitelist(0);
-
     /// Every word.
     pub fn all() -> Whitelist {
         Word::ALL.iter().copied().collect()
@@ -225,7 +222,7 @@ mod tests {
         assert!(some.allows(Word::Mntr) && !some.allows(Word::Ruok));
         assert_eq!(some.to_string(), "mntr, srvr");
         assert_eq!(Whitelist::all().to_string(), "*");
-        assert_eq!(Whitelist::NONE.to_string(), "");
+        assert_eq!(Whitelist(0).to_string(), "");
         assert_eq!(Whitelist::all().words().count(), Word::ALL.len());
     }
 }

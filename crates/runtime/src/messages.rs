@@ -131,8 +131,6 @@ pub enum WorkerMessage {
     Login(LoginAnswer),
     /// Send the reply to a snapshot read or an API request.
     Snapshot(ConnToken, Result<Vec<u8>, ErrorCode>),
-    /// List the watches.
-    Watches(SyncSender<Vec<WatchInfo>>),
     /// List the watchers of this path.
     WatchersOf(String, SyncSender<Vec<WatchInfo>>),
     /// List a page of paths, starting at the cursor, that have at least the given number of watchers.

@@ -83,7 +83,7 @@ mod tests {
     }
 
     fn super_digest(config: &ServerConfig) -> Option<String> {
-        Some(config.auth.digest.as_ref()?.super_digest.as_ref()?.as_str().to_owned())
+        Some(config.auth.digest.as_ref()?.super_digest.as_ref()?.all().join(","))
     }
 
     #[test]

@@ -57,11 +57,6 @@ impl DiskError {
         WriteFailureKind::of(&self.source)
     }
 
-    /// Whether freeing disk space would resolve the error.
-    pub fn is_full(&self) -> bool {
-        self.obstacle().is_space()
-    }
-
     pub(crate) fn shortage(&self) -> WriteFailure {
         WriteFailure { obstacle: self.obstacle(), cause: self.to_string() }
     }

@@ -74,7 +74,7 @@ impl State {
         ids.next().map(|id| ScanCursor(id.0))
     }
 
-    /// Returns the znode in a [slot](ZnodeRef::place). Slots are reused, so it may differ from an earlier call.
+    /// Returns the znode in a slot. Slots are reused, so it may differ from an earlier call.
     pub fn znode_at(&self, place: u32) -> Option<ZnodeRef<'_>> {
         let id = ZnodeId(place);
         self.tree.znodes.slot(id).map(|_| ZnodeRef { tree: &self.tree, id })
@@ -105,11 +105,6 @@ impl<'s> ZnodeRef<'s> {
     pub fn parent(&self) -> Option<ZnodeRef<'s>> {
         let id = self.tree.znodes.get(self.id).parent()?;
         Some(ZnodeRef { tree: self.tree, id })
-    }
-
-    /// Returns the znode's slot index, which is unique among existing znodes.
-    pub fn place(&self) -> u32 {
-        self.id.0
     }
 
     /// Whether this znode is `top` or one of its descendants.
@@ -152,7 +147,7 @@ mod tests {
         let [root, parent, child] = ["/", "/p", "/p/1"].map(|path| state.lookup(path).unwrap());
         assert!(child.is_in(&parent) && child.is_in(&root) && child.is_in(&child) && !parent.is_in(&child));
         assert_eq!((child.name(), root.name(), root.path().as_str()), ("1", "", "/"));
-        assert_eq!(state.znode_at(child.place()).unwrap().path(), "/p/1");
+        assert_eq!(state.znode_at(child.id.0).unwrap().path(), "/p/1");
     }
 
     #[test]

@@ -252,7 +252,7 @@ fn failed_fetches_report_their_cause() {
     disk.fail_from(0, Fault::Enospc);
     two.peers.fetch_snapshot(1.into(), 0xd1, ticket, incoming);
     let error = two.fetch_failed(ticket);
-    assert!(matches!(&error, FetchError::Disk(error) if error.is_full()), "{error}");
+    assert!(matches!(&error, FetchError::Disk(error) if error.obstacle().is_space()), "{error}");
     disk.clear_faults();
     wait_empty(&disk);
     two.peers.fetch_snapshot(1.into(), 0xd1, ticket, store.receive(20).unwrap());

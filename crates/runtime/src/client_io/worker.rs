@@ -380,9 +380,6 @@ impl Worker {
                     self.frontend.answer_delegated(token, answer, now)
                 }
                 // The requester may have timed out, so send errors are ignored.
-                Ok(WorkerMessage::Watches(reply)) => {
-                    let _ = reply.send(self.frontend.watch_info());
-                }
                 Ok(WorkerMessage::WatchersOf(path, reply)) => {
                     let _ = reply.send(self.frontend.watchers_of(&path));
                 }

@@ -311,7 +311,7 @@ fn only_a_full_disk_is_reported_as_full() {
         let store = store(&disk);
         disk.fail_at(0, fault);
         let error = store.create(&meta(5)).err().unwrap();
-        assert_eq!(error.is_full(), is_full);
+        assert_eq!(error.obstacle().is_space(), is_full);
         assert_eq!(SnapshotError::from(error).is_full(), is_full);
     }
 }

@@ -234,7 +234,6 @@ fn it_describes_its_watches_and_paths() {
     let mut client = fixture.with_session(arrival());
     client.ask(&[Request::Exists { path: "/".into(), watch: true }]);
     fixture.settle();
-    assert_eq!(ask(fixture, WorkerMessage::Watches).len(), 1);
     assert_eq!(ask(fixture, |reply| WorkerMessage::WatchersOf("/".into(), reply)).len(), 1);
     assert_eq!(ask(fixture, |reply| WorkerMessage::WatchedMost(0, 1, reply)).0, [("/".to_owned(), 1)]);
     assert!(ask(fixture, WorkerMessage::Paths).iter().all(|facts| &*facts.path == "/"));

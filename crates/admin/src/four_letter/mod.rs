@@ -25,9 +25,12 @@ mod text_stream;
 mod watches;
 
 use connections::cons;
+use ostler_config::Word;
+
+use crate::metrics::Trouble;
 #[cfg(test)]
 pub(crate) use connections::tests::fresh as fresh_connection;
-pub use environment::{Environment, Memory, envi};
+pub use environment::envi;
 pub use monitor::mntr;
 pub(crate) use monitor::mntr_verbatim;
 pub use not_serving::NotServingResponder;
@@ -37,10 +40,6 @@ pub(crate) use server::{hash, isro, srvr, stat};
 pub use sessions::dump;
 pub use settings::{conf, dirs};
 pub use watches::{wcha, wchc, wchp, wchs};
-
-use ostler_config::Word;
-
-use crate::metrics::Trouble;
 
 /// Response to `ruok`, even when the server is not serving. No trailing newline.
 pub const IMOK: &str = "imok";

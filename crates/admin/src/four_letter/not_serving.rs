@@ -16,7 +16,6 @@ use ostler_platform::startup::StartupStatus;
 use ostler_platform::tls::Keys;
 use ostler_runtime::tls_stream::{ReadOutcome, TlsStream};
 
-use super::{Environment, Memory};
 use crate::four_letter;
 
 /// Interval for polling the listeners and connections.
@@ -185,7 +184,7 @@ fn answer(word: Word, whitelist: Whitelist, waits_for: &str) -> String {
         _ if !whitelist.allows(word) => four_letter::not_whitelisted(word),
         Word::Ruok => four_letter::IMOK.to_owned(),
         Word::Isro => four_letter::isro(None).to_owned(),
-        Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
+        Word::Envi => four_letter::envi(),
         Word::Srvr if waits_for.is_empty() => four_letter::not_serving_because(LOADING),
         Word::Srvr => four_letter::not_serving_because(waits_for),
         _ => four_letter::NOT_SERVING.to_owned(),

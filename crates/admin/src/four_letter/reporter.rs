@@ -12,7 +12,6 @@ use ostler_platform::side_task;
 use ostler_runtime::messages::{AdminRequest, FourLetterRequest, WorkerMessage};
 
 use super::text_stream::TextStream;
-use super::{Environment, Memory};
 use crate::demand::{Demand, refusal};
 use crate::four_letter;
 use crate::handle::ServerHandle;
@@ -193,7 +192,7 @@ impl Reporter {
                 QueryError::Stopping | QueryError::Replaced => four_letter::NOT_SERVING.to_owned(),
                 QueryError::NoMemory(error) => refusal(error) + "\n",
             }),
-            Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
+            Word::Envi => four_letter::envi(),
             Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),
             Word::Hash => four_letter::hash(&server.state.digests()),
             Word::Isro => four_letter::isro(server.metrics.mode()).to_owned(),

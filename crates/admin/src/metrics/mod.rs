@@ -28,6 +28,7 @@ mod table;
 mod traffic;
 mod trouble;
 
+pub(crate) use process::kib;
 pub(crate) use sampler::rounded;
 pub(crate) use slowdown::{Stage, zone_warning};
 pub use table::{Metrics, Sources};

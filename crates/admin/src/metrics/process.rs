@@ -45,7 +45,7 @@ pub(super) fn rows(started_unix_ms: i64) -> Vec<Metric> {
 }
 
 /// Parses the number after `field` in text with lines of the form `Name:   123 kB`.
-fn kib(text: &str, field: &str) -> Option<u64> {
+pub(crate) fn kib(text: &str, field: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(field))?;
     rest.split_whitespace().next()?.parse().ok()
 }

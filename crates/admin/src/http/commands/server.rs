@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::clients::Connections;
 use super::reply::Ordered;
-use crate::four_letter::{self, Environment, Memory};
+use crate::four_letter;
 use crate::handle::ServerHandle;
 use crate::health::notes::server_report;
 use crate::reports::{Detail, ServerReport, VERSION};
@@ -56,7 +56,7 @@ pub(super) fn dirs(server: &ServerHandle) -> Dirs {
 
 /// Returns the output of `envi` as key-value pairs.
 pub(super) fn environment() -> Ordered<String> {
-    let text = four_letter::envi(&Environment::of_this_process(), Memory::now());
+    let text = four_letter::envi();
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     Ordered(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }

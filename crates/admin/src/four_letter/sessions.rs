@@ -128,13 +128,14 @@ mod tests {
              \tip: /127.0.0.1:43228 sessionId: 0x0\n1 expire at Fri Nov 20 18:37:21 UTC 2026:\n\
              \tip: /127.0.0.1:43164 sessionId: 0x2\n"
         );
+        let only = |sessions| DumpReport { sessions, ephemerals: Vec::new(), connections: Vec::new() };
         assert_eq!(
-            dump(DumpReport::default()),
+            dump(only(Sessions::Deadlines(Vec::new()))),
             "SessionTracker dump:\nSession Sets (0)/(0):\nephemeral nodes dump:\nSessions with Ephemerals (0):\n\
              Connections dump:\nConnections Sets (0)/(0):\n"
         );
         let sessions = Sessions::Timeouts(vec![(SessionId(0x1f), 30_000), (SessionId(2), 4_000)]);
-        let text = dump(DumpReport { sessions, ..DumpReport::default() });
+        let text = dump(only(sessions));
         let expected =
             "SessionTracker dump:\nGlobal Sessions(2):\n0x2\t4000ms\n0x1f\t30000ms\nephemeral nodes dump:\n";
         assert!(text.starts_with(expected), "{text}");

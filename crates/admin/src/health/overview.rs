@@ -22,6 +22,7 @@ use super::unavailability::REMOVED;
 use crate::handle::ServerHandle;
 use crate::metrics::rounded;
 use crate::peer_query::{Failure, PeerQuery, others, query_each};
+use crate::reports::host_port;
 
 const HOUR_MS: i64 = 3_600_000;
 /// The error of a member whose query timed out.
@@ -157,10 +158,7 @@ fn configured(server: &ServerHandle) -> Vec<ConfiguredMember> {
         role: member.spec.role.to_string(),
         votes: member.spec.votes(),
         host: member.spec.addresses.first().map(|address| address.host.clone()),
-        address: member.spec.client_endpoint().map(|(host, port)| match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        }),
+        address: member.spec.client_endpoint().map(|(host, port)| host_port(host, port)),
     };
     let members: Vec<ConfiguredMember> = members.into_iter().map(member).collect();
     if !members.is_empty() {

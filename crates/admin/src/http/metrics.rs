@@ -2,6 +2,7 @@
 
 use hyper::{Method, StatusCode};
 
+use super::response::plain;
 use super::{Context, Request, Response, Routes, reply};
 use crate::metrics::prometheus;
 
@@ -22,8 +23,7 @@ fn exposition(context: &Context, process: bool) -> Response {
         Ok(text) => reply(StatusCode::OK, prometheus::CONTENT_TYPE, text),
         Err(error) => {
             tracing::error!(%error, "failed to encode the metrics");
-            let text = "failed to encode the metrics; see the server's log\n";
-            reply(StatusCode::INTERNAL_SERVER_ERROR, "text/plain; charset=utf-8", text)
+            plain(StatusCode::INTERNAL_SERVER_ERROR, "failed to encode the metrics; see the server's log\n")
         }
     }
 }

@@ -94,7 +94,7 @@ impl Metrics {
         rows
     }
 
-    fn limits_of(&self, tenant: &Tenant, reader: &TimedReader<'_>) -> Option<Limits> {
+    pub(crate) fn limits_of(&self, tenant: &Tenant, reader: &TimedReader<'_>) -> Option<Limits> {
         let used = self.sources.ensemble.sharing().tenant_use(&tenant.name, clock::now());
         let state = reader.read()?;
         let ((znodes, bytes), quota) = (state.tenant_size(tenant), state.size_limits(&tenant.subtree));

@@ -115,10 +115,6 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn tenant_use(&self, name: &str) -> ostler_fairness::TenantUse {
-        self.sources.ensemble.sharing().tenant_use(name, clock::now())
-    }
-
     /// Records the time taken to load the snapshot at startup.
     pub fn snapshot_loaded(&self, took: Duration) {
         self.startup_snapshot.record(took);

@@ -32,14 +32,8 @@ pub enum Sessions {
     Timeouts(Vec<(SessionId, u32)>),
 }
 
-impl Default for Sessions {
-    fn default() -> Self {
-        Sessions::Deadlines(Vec::new())
-    }
-}
-
 /// The data reported by `dump`. The lists need not be sorted.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct DumpReport {
     /// Every session of this server's ensemble.
     pub sessions: Sessions,

@@ -123,7 +123,7 @@ fn clients(server: &ServerHandle, counts: &RequestCounts) -> Vec<BusyClient> {
 
 /// Returns the znodes with the most watchers on this server.
 fn count_watchers(server: &ServerHandle) -> Vec<Watched> {
-    let mut sums: HashMap<String, usize> = HashMap::new();
+    let mut all = Vec::new();
     for worker in &server.workers {
         let (mut top, mut cursor): (Vec<(String, usize)>, _) = (Vec::new(), Some(0));
         while let Some(from) = cursor {
@@ -140,9 +140,9 @@ fn count_watchers(server: &ServerHandle) -> Vec<Watched> {
             top.truncate(REPORTED);
             cursor = next;
         }
-        top.into_iter().for_each(|(path, watchers)| *sums.entry(path).or_default() += watchers);
+        all.append(&mut top);
     }
-    most_watched(sums.into_iter().map(|(path, watchers)| Watched { path, watchers }), REPORTED)
+    most_watched(all.into_iter().map(|(path, watchers)| Watched { path, watchers }), REPORTED)
 }
 
 fn most_watched(all: impl Iterator<Item = Watched>, limit: usize) -> Vec<Watched> {

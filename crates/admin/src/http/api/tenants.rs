@@ -3,6 +3,7 @@
 pub(super) mod changes;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ostler_tree::Tenant;
 use ostler_types::AuthId;
@@ -13,6 +14,7 @@ use super::call::{ApiResponse, Call};
 use crate::http::Context;
 use crate::http::access::Caller;
 use crate::http::error::Result;
+use crate::state_reader::QueryError;
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
@@ -57,19 +59,17 @@ pub(super) fn list(call: &Call, caller: &Caller, context: &Context) -> Result<Ap
 
 fn describe<'t>(tenant: &'t Tenant, caller: &Caller, context: &Context) -> Result<TenantJson<'t>> {
     let Tenant { name, subtree, weight, .. } = tenant;
-    let live = context.server.metrics.tenant_use(name);
-    let ((znodes, bytes), size) = {
-        let state = context.server.state.read()?;
-        (state.tenant_size(tenant), state.size_limits(subtree))
-    };
+    let reader = context.server.state.within(Duration::MAX);
+    let limits = context.server.metrics.limits_of(tenant, &reader).ok_or(QueryError::Stopping)?;
     let resources = [
-        (Resource::Znodes, znodes, size.znodes),
-        (Resource::Bytes, bytes, size.bytes),
-        (Resource::Sessions, live.sessions, tenant.max_sessions),
-        (Resource::Watches, live.watches, tenant.max_watches),
-        (Resource::WritesPerSecond, live.writes_per_second, tenant.max_writes_per_second),
-    ];
-    let missing = (znodes == 0)
+        (Resource::Znodes, limits.znodes),
+        (Resource::Bytes, limits.bytes),
+        (Resource::Sessions, limits.sessions),
+        (Resource::Watches, limits.watches),
+        (Resource::WritesPerSecond, limits.writes_per_s),
+    ]
+    .map(|(resource, usage)| (resource, usage.used, usage.limit));
+    let missing = (limits.znodes.used == 0)
         .then(|| format!("{subtree} does not exist. Create it before clients use it as a chroot."));
     let exceeded = resources.iter().filter_map(|&(resource, used, limit)| excess(resource, used, limit?));
     let shown = |id: &AuthId| match id.id.split_once(':') {

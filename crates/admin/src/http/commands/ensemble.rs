@@ -9,6 +9,7 @@ use ostler_types::{NodeId, Zxid};
 use serde::Serialize;
 
 use crate::handle::ServerHandle;
+use crate::reports::host_port;
 
 #[derive(Serialize)]
 pub(super) struct Leader {
@@ -143,8 +144,4 @@ fn election_address(address: &PeerAddress) -> String {
 fn client_address(spec: &ServerSpec) -> String {
     let host = |host: &Option<String>| host.clone().unwrap_or_else(|| "0.0.0.0".to_owned());
     spec.client.as_ref().map(|client| host_port(&host(&client.host), client.port)).unwrap_or_default()
-}
-
-fn host_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -229,8 +229,15 @@ mod tests {
         drop(log);
         disk.power_cut(1);
         let directory = Path::new("/d").join(SUBDIRECTORY);
-        let (_, recovered) =
-            Log::open(Arc::new(disk), &directory, ExpectIdentity::Exactly(ME), options(), 11).unwrap();
+        let (_, recovered) = Log::open_into(
+            Arc::new(disk),
+            &directory,
+            ExpectIdentity::Exactly(ME),
+            options(),
+            11,
+            ostler_storage::EntrySink { retained_bytes: usize::MAX, take: &mut drop },
+        )
+        .unwrap();
         let indexes: Vec<u64> = recovered.entries.iter().map(|entry| entry.index).collect();
         assert_eq!((recovered.term_before, indexes), (Some(1), vec![11, 12]));
         let expected = HardState { term: 12, vote: 9, commit: 10 };

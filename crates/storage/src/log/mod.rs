@@ -98,23 +98,10 @@ impl Log {
     /// to it. All data in the returned [`Recovered`] is made durable first, because a process that was killed before
     /// its sync leaves bytes that are only in the page cache.
     ///
-    /// # Errors
-    /// See [`OpenError`]. No file is changed until the whole log has been validated.
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        identity: ExpectIdentity,
-        options: LogOptions,
-        first_needed_index: u64,
-    ) -> Result<(Log, Recovered), OpenError> {
-        let sink = EntrySink { retained_bytes: usize::MAX, take: &mut drop };
-        Log::open_into(disk, dir, identity, options, first_needed_index, sink)
-    }
-
-    /// Like [`open`](Self::open), but passes the older committed entries to `sink` instead of returning them.
+    /// The older committed entries are passed to `sink` instead of being returned.
     ///
     /// # Errors
-    /// As [`open`](Self::open).
+    /// See [`OpenError`]. No file is changed until the whole log has been validated.
     pub fn open_into(
         disk: Arc<dyn Disk>,
         dir: &Path,

@@ -1,5 +1,5 @@
 //! Scans a log: finds its files, reads their contents, and classifies an invalid tail as a torn write or as corruption.
-//! The scan is read-only. [`super::Log::open`] acts on the result, and `ostler check` prints it.
+//! The scan is read-only. [`super::Log::open_into`] acts on the result, and `ostler check` prints it.
 //!
 //! Only a write after the last sync can be incomplete. Every record stores the offset up to which its segment was
 //! durable at the time, and every segment header stores where the previous segment ended. An invalid record is

@@ -113,7 +113,7 @@ pub struct TornTail {
     pub bytes: u64,
 }
 
-/// The result of [`crate::Log::open`].
+/// The result of [`crate::Log::open_into`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     pub identity: Identity,

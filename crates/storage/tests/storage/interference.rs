@@ -106,7 +106,7 @@ fn large_appends_need_no_support_for_allocating_files() {
     let (disk, options) = (disk(), LogOptions::with_segment_bytes(1 << 20));
     let open = || {
         let disk = Arc::new(Hooked { inner: disk.clone(), hook: Arc::new(without_allocation) });
-        Log::open(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap()
+        crate::open_log(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap()
     };
     let entries: Vec<Entry> =
         (1..=12).map(|index| Entry { term: 1, index, kind: 0, data: vec![1; 400_000].into() }).collect();
@@ -226,7 +226,7 @@ impl LateSpare {
         disk.power_cut(seed);
         let options = LogOptions::with_segment_bytes(4096);
         let (_, found) =
-            Log::open(Arc::new(disk), Path::new(DIR), ExpectIdentity::Exactly(ME), options, 1).unwrap();
+            crate::open_log(Arc::new(disk), Path::new(DIR), ExpectIdentity::Exactly(ME), options, 1).unwrap();
         assert!(found.entries.iter().all(|entry| *entry == synced(entry.index).entries[0]));
         found.entries.len() as u64
     }
@@ -240,7 +240,7 @@ fn log_with(hook: impl Fn(Op) -> io::Result<()> + Send + Sync + 'static) -> Log 
 fn log_on(disk: SimDisk, hook: impl Fn(Op) -> io::Result<()> + Send + Sync + 'static) -> Log {
     let open = |disk: Arc<dyn Disk>| {
         let options = LogOptions::with_segment_bytes(4096);
-        Log::open(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap().0
+        crate::open_log(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap().0
     };
     open(Arc::new(disk.clone()));
     open(Arc::new(Hooked { inner: disk, hook: Arc::new(hook) }))

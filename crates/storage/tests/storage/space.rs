@@ -21,7 +21,9 @@ fn open(disk: &SimDisk) -> Log {
 
 fn open_with(disk: &SimDisk, options: LogOptions) -> Log {
     disk.create_dir_all(Path::new(DIR)).unwrap();
-    Log::open(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap().0
+    crate::open_log(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1)
+        .unwrap()
+        .0
 }
 
 fn batch(index: u64, bytes: usize) -> Batch {
@@ -133,7 +135,8 @@ fn mistakes_of_the_caller_change_nothing() {
     assert!(matches!(log.append(&[huge]), Err(AppendError::TooLarge { .. })));
     assert_eq!((disk.ops(), log.last_index()), (ops, 2));
     let options = LogOptions { segment_bytes: 5000, reserve_bytes: 0 };
-    let opened = Log::open(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::Existing, options, 1);
+    let opened =
+        crate::open_log(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::Existing, options, 1);
     assert!(opened.err().unwrap().to_string().contains("segment_bytes is 5000"));
 }
 
@@ -177,7 +180,7 @@ fn an_append_that_is_larger_than_a_segment_leaves_no_empty_one_behind() {
 fn a_thread_prepares_segments_until_the_log_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let mut log =
-        Log::open(Arc::new(RealDisk), dir.path(), ExpectIdentity::OrCreate(ME), OPTIONS, 1).unwrap().0;
+        crate::open_log(Arc::new(RealDisk), dir.path(), ExpectIdentity::OrCreate(ME), OPTIONS, 1).unwrap().0;
     let maker = log.segment_allocator();
     let (failures, failed) = mpsc::channel();
     let thread = std::thread::spawn(move || {
@@ -191,7 +194,8 @@ fn a_thread_prepares_segments_until_the_log_is_closed() {
     drop(log);
     thread.join().unwrap();
     assert_eq!(failed.try_iter().count(), 0);
-    let log = Log::open(Arc::new(RealDisk), dir.path(), ExpectIdentity::Existing, OPTIONS, 301).unwrap().0;
+    let log =
+        crate::open_log(Arc::new(RealDisk), dir.path(), ExpectIdentity::Existing, OPTIONS, 301).unwrap().0;
     assert_eq!(log.last_index(), 400);
     assert!(RealDisk.list(dir.path()).unwrap().len() <= 5);
 }

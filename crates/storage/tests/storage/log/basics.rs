@@ -10,7 +10,7 @@ use ostler_storage::{
 const ME: Identity = Identity { cluster_id: 0xc1, node_id: 0x01 };
 
 fn open(dir: &std::path::Path, needed: u64) -> Result<(Log, Recovered), OpenError> {
-    Log::open(
+    crate::open_log(
         Arc::new(RealDisk),
         dir,
         ExpectIdentity::OrCreate(ME),
@@ -75,7 +75,7 @@ fn another_disks_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path(), 1).unwrap();
     let other = ExpectIdentity::Exactly(Identity { node_id: 2, ..ME });
-    let result = Log::open(Arc::new(RealDisk), dir.path(), other, LogOptions::default(), 1);
+    let result = crate::open_log(Arc::new(RealDisk), dir.path(), other, LogOptions::default(), 1);
     let message = result.err().unwrap().to_string();
     assert!(
         message.contains("node 0000000000000001") && message.contains("node 0000000000000002"),
@@ -87,7 +87,7 @@ fn another_disks_log_is_refused() {
 fn a_log_that_must_exist_is_not_made() {
     let dir = tempfile::tempdir().unwrap();
     let result =
-        Log::open(Arc::new(RealDisk), dir.path(), ExpectIdentity::Existing, LogOptions::default(), 1);
+        crate::open_log(Arc::new(RealDisk), dir.path(), ExpectIdentity::Existing, LogOptions::default(), 1);
     assert!(matches!(result.err(), Some(OpenError::NoLog { .. })));
 }
 

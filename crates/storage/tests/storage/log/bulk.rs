@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ostler_storage::{Batch, Entry, ExpectIdentity, Fault, Log, LogOptions, RealDisk};
+use ostler_storage::{Batch, Entry, ExpectIdentity, Fault, LogOptions, RealDisk};
 
 use super::support::{Driver, ME, Random, Step};
 
@@ -48,7 +48,7 @@ fn recycled_segments_keep_no_old_records() {
     let (dir, mut random) = (tempfile::tempdir().unwrap(), Random(1));
     let open = |dir: &Path, needed| {
         let options = LogOptions::with_segment_bytes(SEGMENT);
-        Log::open(Arc::new(RealDisk), dir, ExpectIdentity::OrCreate(ME), options, needed).unwrap()
+        crate::open_log(Arc::new(RealDisk), dir, ExpectIdentity::OrCreate(ME), options, needed).unwrap()
     };
     let (mut log, _) = open(dir.path(), 1);
     let batches: Vec<Batch> = (1..=26).map(|index| large(index, &mut random)).collect();

@@ -15,7 +15,8 @@ fn new_log() -> (Arc<SimDisk>, Log) {
     let disk = Arc::new(SimDisk::new(1));
     disk.create_dir_all(Path::new(DIR)).unwrap();
     let options = LogOptions::with_segment_bytes(8 << 10);
-    let (log, _) = Log::open(disk.clone(), Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap();
+    let (log, _) =
+        crate::open_log(disk.clone(), Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap();
     (disk, log)
 }
 

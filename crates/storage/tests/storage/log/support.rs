@@ -209,7 +209,7 @@ impl Driver {
     }
 
     pub(crate) fn try_open(&self) -> Result<(Log, Recovered), OpenError> {
-        Log::open(
+        crate::open_log(
             Arc::new(self.disk.clone()),
             Path::new(DIR),
             ExpectIdentity::OrCreate(ME),

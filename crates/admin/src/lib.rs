@@ -1,4 +1,7 @@
 //! The administrative interfaces of a server: HTTP, four-letter words and metrics.
+//!
+//! `http` and `four_letter` are the protocols, and no other module imports them. Below them, `health`, `history`, `next_start`,
+//! `credentials` and `views` do the work, through the `handle` of the running server and its `metrics`.
 
 mod approaching_limits;
 mod credentials;

@@ -24,10 +24,9 @@ mod settings;
 mod text_stream;
 mod watches;
 
-use connections::cons;
 use ostler_config::Word;
 
-use crate::metrics::Trouble;
+use connections::cons;
 #[cfg(test)]
 pub(crate) use connections::tests::fresh as fresh_connection;
 pub use environment::envi;
@@ -47,31 +46,14 @@ pub const IMOK: &str = "imok";
 /// Response to most words while the server is not serving; see [`Word::needs_serving`].
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// Returns [`NOT_SERVING`], followed by the likely reason if one is known.
-pub fn not_serving(trouble: Option<Trouble>) -> String {
-    trouble.map_or_else(|| NOT_SERVING.to_owned(), not_serving_because)
-}
-
 /// Returns [`NOT_SERVING`] and a line with the reason. Tools match on the first line.
 pub(crate) fn not_serving_because(reason: impl std::fmt::Display) -> String {
     format!("{NOT_SERVING}Reason: {}\n", ostler_diagnosis::health::line_text::encode(&reason.to_string()))
 }
 
-/// Response to `crst`.
-pub const CONNECTION_STATS_RESET: &str = "Connection stats reset.\n";
-
-/// Response to `srst`.
-pub const SERVER_STATS_RESET: &str = "Server stats reset.\n";
-
 /// Formats the response to a word that the whitelist does not allow.
 pub fn not_whitelisted(word: Word) -> String {
     format!("{word} is not executed because it is not in the whitelist.\n")
-}
-
-/// Formats the response to `gtmk` and `stmk`: the mask in decimal, without a trailing newline. The mask exists only for
-/// compatibility with tools and does not affect Ostler's log levels.
-pub fn trace_mask(mask: i64) -> String {
-    mask.to_string()
 }
 
 #[cfg(test)]
@@ -81,7 +63,5 @@ mod tests {
     #[test]
     fn short_answers() {
         assert_eq!(not_whitelisted(Word::Mntr), "mntr is not executed because it is not in the whitelist.\n");
-        assert_eq!(trace_mask(306), "306");
-        assert_eq!(trace_mask(-1), "-1");
     }
 }

@@ -171,9 +171,10 @@ impl Reporter {
     pub(crate) fn text(&self, word: Word, is_admin: bool, stream: &mut impl Write) -> String {
         let server = &*self.server;
         if word.needs_serving() && server.metrics.mode().is_none() {
-            return match word {
-                Word::Srvr => four_letter::not_serving_because(self.reason()),
-                _ => four_letter::not_serving(server.metrics.full_log()),
+            return match (word, server.metrics.full_log()) {
+                (Word::Srvr, _) => four_letter::not_serving_because(self.reason()),
+                (_, Some(trouble)) => four_letter::not_serving_because(trouble),
+                (_, None) => four_letter::NOT_SERVING.to_owned(),
             };
         }
         let _permit = match server.admit(demand_of(word)) {
@@ -186,20 +187,20 @@ impl Reporter {
                 four_letter::conf(&server.config, ports, &server.data_sizes(), &server.membership())
             }
             Word::Cons => four_letter::cons(&server.connections()),
-            Word::Crst => four_letter::CONNECTION_STATS_RESET.to_owned(),
+            Word::Crst => "Connection stats reset.\n".to_owned(),
             Word::Dirs => four_letter::dirs(&server.data_sizes()),
             Word::Dump => server.dump(four_letter::dump).unwrap_or_else(|error| match error {
                 QueryError::Stopping | QueryError::Replaced => four_letter::NOT_SERVING.to_owned(),
                 QueryError::NoMemory(error) => refusal(error) + "\n",
             }),
             Word::Envi => four_letter::envi(),
-            Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),
+            Word::Gtmk | Word::Stmk => server.trace_mask.load(Ordering::Relaxed).to_string(),
             Word::Hash => four_letter::hash(&server.state.digests()),
             Word::Isro => four_letter::isro(server.metrics.mode()).to_owned(),
             Word::Mntr => four_letter::mntr(&server.metrics.table()),
             Word::Path => four_letter::path(server.query_workers(WorkerMessage::Paths).into_iter().flatten()),
             Word::Ruok => four_letter::IMOK.to_owned(),
-            Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
+            Word::Srst => "Server stats reset.\n".to_owned(),
             Word::Srvr => {
                 four_letter::srvr(&server_report(&server.metrics)) + &server.metrics.limit_lines(is_admin)
             }

@@ -39,8 +39,10 @@ use std::time::Duration;
 use ostler_config::AdminConfig;
 use ostler_platform::startup::StartupStatus;
 
+use access::Caller;
 pub use access::{Need, Policy};
 pub use context::{ADMIN_CONNECTIONS, Context, ContextSlot};
+use error::{ApiError, Result};
 pub use https::Https;
 pub use local::{LocalSocket, local_routes};
 pub use port::Limits;

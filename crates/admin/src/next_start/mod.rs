@@ -195,3 +195,17 @@ fn note(kind: Kind, subject: &str, reason: &Reason) -> Note {
     };
     Note::of(kind, Reason::new(line(&reason.cause, MAX_REASON_BYTES), remedy).about(subject))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_message_becomes_one_short_line_with_a_remedy() {
+        let shown = |message: &str| note(Kind::NextStart, "it fails", &Reason::parse(message)).to_string();
+        assert_eq!(shown("two\n  lines"), "it fails: two lines; repair the file or the setting");
+        assert_eq!(shown("no key; remedy: add one; restart."), "it fails: no key; add one; restart");
+        let cause = "x".repeat(MAX_REASON_BYTES - 5);
+        assert_eq!(shown(&format!("{cause}; cut here")), format!("it fails: {cause}; cut"));
+    }
+}

@@ -21,7 +21,7 @@ const PENALTY_INTERVALS: u32 = 15;
 const PRIORITY_INTERVALS: u32 = 5;
 /// Time after which a transfer has failed, and the next automatic one may start.
 const TRANSFER_MS: Millis = Millis(10_000);
-/// Time for which a server that has given up leadership for a penalty does not get it back. It grows with each repetition.
+/// Time for which a server that has given up leadership because of a penalty does not get it back. It grows with each repetition.
 const FIRST_SUSPENSION_MS: Millis = Millis(60_000);
 const LONGEST_SUSPENSION_MS: Millis = Millis(64 * 60_000);
 /// Time for which a leader that has failed must stay connected before it gets leadership back. It grows with each repetition.

@@ -5,9 +5,7 @@ use ostler_engine::AuditResult;
 use serde_json::Value;
 
 use super::call::{ApiResponse, Call};
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 
 /// Returns the operation in the audit log.
 fn operation(resource: &'static str, method: &Method) -> &'static str {

@@ -8,9 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::query::Query;
-use crate::http::error::{ApiError, Result};
 use crate::http::response::JSON;
-use crate::http::{Client, Response, reply};
+use crate::http::{ApiError, Client, Response, Result, reply};
 
 pub(super) const ROOT: &str = "/api/v1/";
 

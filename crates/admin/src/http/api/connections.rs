@@ -12,9 +12,7 @@ use serde_json::json;
 use super::call::{ApiResponse, Call};
 use super::local_session::Session;
 use super::sessions;
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 use crate::peer_query::{Disconnect, PeerQuery, Replies, query_all, query_each};
 
 const CONNECTIONS: &str = "/zookeeper/ostler/connections";

@@ -10,9 +10,7 @@ use super::losses::DAY_MS;
 use super::query::Query;
 use crate::history::exchange::synchronize;
 use crate::history::timeline::Timeline;
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Need, Result};
 use crate::peer_query::NoAnswer;
 
 #[derive(Debug)]

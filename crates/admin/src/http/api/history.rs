@@ -2,9 +2,7 @@
 
 use super::call::{ApiResponse, Call};
 use crate::history::charts::Charts;
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 
 pub(super) fn get(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;

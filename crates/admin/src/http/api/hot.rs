@@ -4,9 +4,7 @@ use ostler_engine::PathStats;
 use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 use crate::peer_query::NoAnswer;
 use crate::reports::paths::rate;
 use crate::views::hot::{BusyClient, EnsembleLoad, Watched};

@@ -9,9 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::call::{ApiResponse, Call};
 use crate::health::overview::Overview;
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 use crate::metrics::Stage;
 use crate::placement::{Accepted, Refusal, refusal};
 

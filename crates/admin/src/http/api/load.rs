@@ -8,9 +8,7 @@ use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
 use super::query::MAX_LIMIT;
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Need, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, query_all};
 
 #[derive(Serialize)]

@@ -12,8 +12,7 @@ use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
 use crate::handle::ServerHandle;
-use crate::http::access::Caller;
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Result};
 
 /// The requested session timeout. The server may grant a longer one.
 const SESSION_TIMEOUT_MS: i32 = 10_000;

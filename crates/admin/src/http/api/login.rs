@@ -9,10 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::call::{ApiResponse, Call};
 use super::members;
 use super::relay::Ports;
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
 use crate::http::authentication::{Schemes, anonymous, cookie_name, log_in, token_of, user_of};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Need, Result};
 
 #[derive(Serialize)]
 struct WhoAmI {

@@ -5,9 +5,7 @@ use ostler_platform::clock;
 use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 use crate::peer_query::NoAnswer;
 use crate::views::losses::{EnsembleLosses, Point, points};
 

@@ -14,9 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::call::{ApiResponse, Call};
 use super::local_session::Session;
 use crate::health::overview::{Member, Quorum};
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Need, Result};
 use crate::views::reconfigurations::ReconfigOutcome;
 
 const CONFIG: &str = "/zookeeper/config";

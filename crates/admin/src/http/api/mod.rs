@@ -40,10 +40,9 @@ use std::sync::Arc;
 use hyper::{Method, StatusCode};
 
 use self::call::{ApiResponse, Call, ROOT, resource};
-use super::access::{Caller, Need, cross_site};
-use super::error::{ApiError, Result};
+use super::access::cross_site;
+use super::{ApiError, Caller, Context, Need, Request, Response, Result, Routes, starting};
 use crate::demand::Demand;
-use crate::http::{Context, Request, Response, Routes, starting};
 
 pub use self::peer_answers::join;
 

@@ -8,9 +8,7 @@ use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
 use crate::health::overview::Overview;
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Need, Result};
 
 #[derive(Serialize)]
 struct Page<'a> {

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use ostler_types::ZnodePath;
 use ostler_values::boolean;
 
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Result};
 
 /// Default number of rows per page.
 const DEFAULT_LIMIT: usize = 100;

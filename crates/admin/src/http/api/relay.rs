@@ -15,10 +15,8 @@ use serde_json::json;
 use super::call::{ApiResponse, Call};
 use crate::demand::{TEXT_COPIES, refusal};
 use crate::four_letter::Reporter;
-use crate::http::access::Caller;
-use crate::http::error::ApiError;
 use crate::http::response::{JSON, plain};
-use crate::http::{Context, Request, Response, Routes, reply};
+use crate::http::{ApiError, Caller, Context, Request, Response, Routes, reply};
 use crate::peer_query::{PeerQuery, query_all, query_within};
 
 /// Longest response to a word. As JSON it must fit into the reply to a peer's query.

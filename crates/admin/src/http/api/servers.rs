@@ -9,9 +9,7 @@ use serde::Serialize;
 
 use super::call::{ApiResponse, Call};
 use crate::health::overview::Member;
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Need, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, query_each};
 use crate::views::details::Details;
 

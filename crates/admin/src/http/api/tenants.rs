@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::call::{ApiResponse, Call};
-use crate::http::Context;
-use crate::http::access::Caller;
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 use crate::state_reader::QueryError;
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]

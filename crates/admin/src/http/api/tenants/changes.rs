@@ -13,10 +13,8 @@ use serde_json::json;
 
 use super::super::local_session::Session;
 use super::{Resource, describe};
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 
 /// Number of times that a change is planned while concurrent changes make its multi fail.
 const ATTEMPTS: usize = 20;

@@ -9,10 +9,8 @@ use ostler_types::AuthId;
 use ostler_wire::changes::{ChangePage, ChangeQuery, ChangeScope, Cursor, Order};
 use serde_json::{Value, json};
 
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
-use crate::http::{Context, Response};
+use crate::http::{ApiError, Caller, Context, Response, Result};
 
 /// Maximum of `wait_ms`, below the timeouts of common proxies.
 const MAX_WAIT_MS: u64 = 30_000;

@@ -15,10 +15,8 @@ use super::super::local_session::Session;
 use super::super::query::valid;
 use super::subtree::{self, Subtree};
 use super::znode::AclJson;
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 
 /// Limits for one delete transaction: the number of znodes, and the total bytes of their paths.
 const BATCH: usize = 1_000;

@@ -5,10 +5,8 @@ use ostler_types::Perms;
 use serde::Serialize;
 
 use super::{Kind, readable};
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 use crate::state_reader::PinnedTree;
 
 /// A page ends early if its names are longer than this.

@@ -15,10 +15,8 @@ use serde::Serialize;
 use super::super::sessions;
 use super::readable;
 use crate::demand::{CLIENT_BYTES, TEXT_COPIES};
-use crate::http::Context;
-use crate::http::access::{Caller, Need};
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Need, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use crate::state_reader::PinnedTree;
 

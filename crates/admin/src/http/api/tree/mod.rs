@@ -13,8 +13,7 @@ use ostler_tree::{Owner, View, ZnodeKey};
 use ostler_types::Perms;
 use serde::Serialize;
 
-use crate::http::access::Caller;
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Result};
 
 /// The kind of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -6,10 +6,8 @@ use ostler_tree::{Match, ScanCursor, Search, SearchScope};
 use serde::Serialize;
 
 use super::{Kind, readable};
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
+use crate::http::{ApiError, Caller, Context, Result};
 
 /// Time budget for one request. The next request continues from the returned cursor.
 const TIME_BUDGET: Duration = Duration::from_millis(200);

@@ -8,10 +8,8 @@ use ostler_types::{Perms, SessionId};
 use serde::Serialize;
 
 use super::{child, children, readable};
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 
 /// Maximum number of znodes that one request visits.
 pub(super) const MAX_ZNODES: usize = 100_000;

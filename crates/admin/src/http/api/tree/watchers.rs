@@ -5,10 +5,8 @@ use ostler_runtime::messages::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
 use crate::demand::Demand;
-use crate::http::Context;
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::Result;
+use crate::http::{Caller, Context, Result};
 use crate::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 
 /// A session that watches the znode.

@@ -9,10 +9,8 @@ use ostler_types::{Acl, Perms, Stat};
 use serde::{Deserialize, Serialize};
 
 use super::{Kind, readable};
-use crate::http::access::Caller;
 use crate::http::api::call::{ApiResponse, Call};
-use crate::http::error::{ApiError, Result};
-use crate::http::{Context, reply};
+use crate::http::{ApiError, Caller, Context, Result, reply};
 
 /// Default limit for the bytes of data in a response.
 const DEFAULT_DATA_LIMIT: usize = 64 << 10;

@@ -13,8 +13,10 @@ impl Frontend {
         if self.lease_checks.begin(&self.settings.lease, now) {
             self.check_leases(now);
         }
-        for (id, end) in self.read_only.take_expired(&self.connections, &self.settings.lease, now) {
-            self.close(id, end);
+        if !self.read_only.is_empty() {
+            for (id, end) in self.read_only.take_expired(&self.connections, &self.settings.lease, now) {
+                self.close(id, end);
+            }
         }
         self.serve_turns(now);
         self.wake_due(now);

@@ -52,7 +52,7 @@ impl ConnectionMut<'_> {
     }
 
     /// Accounts for new output, and has the server send it.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn flush(&mut self) {
         self.flow_control.count_unsent(self.inner);
         self.owe_progress();
@@ -60,7 +60,7 @@ impl ConnectionMut<'_> {
     }
 
     /// Has the server try to write the output.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn request_write(&mut self) {
         if !std::mem::replace(&mut self.is_in_flush, true) {
             self.effects.push(Effect::Flush(self.inner.token.id));

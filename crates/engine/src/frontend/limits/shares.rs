@@ -77,6 +77,7 @@ impl Shares {
     }
 
     /// Like [`pause_for_turn`](Self::pause_for_turn), for a ping, an authentication or a close. They wait only if they are large or many.
+    #[inline]
     pub(in crate::frontend) fn pause_control(
         &mut self,
         connection: &mut ConnectionMut<'_>,

@@ -41,7 +41,9 @@ impl Disconnects {
     /// Returns the scheduled connections that are still open, with their deadlines.
     #[inline]
     pub(in crate::frontend) fn open(&mut self, connections: &Connections) -> &[(ConnToken, MonoTime)] {
-        self.0.retain(|&(token, _)| connections.is_open(token));
+        if !self.0.is_empty() {
+            self.0.retain(|&(token, _)| connections.is_open(token));
+        }
         &self.0
     }
 

@@ -100,13 +100,16 @@ impl ReadOnly {
         true
     }
 
+    pub(in crate::frontend) fn is_empty(&self) -> bool {
+        self.connections.is_empty()
+    }
+
     /// Removes and returns all connections that still exist. The caller closes them.
     pub(in crate::frontend) fn take_all(&mut self, connections: &Connections) -> Vec<ConnId> {
         self.connections.drain(..).filter(|&it| connections.is_current(it)).map(|it| it.id).collect()
     }
 
     /// Like [`take_all`](Self::take_all), for those that have been idle for their timeout, or all of them once the quorum is back.
-    #[inline]
     pub(in crate::frontend) fn take_expired(
         &mut self,
         connections: &Connections,
@@ -114,7 +117,7 @@ impl ReadOnly {
         now: MonoTime,
     ) -> Vec<(ConnId, ConnectionEnd)> {
         let mut expired = Vec::new();
-        let is_over = !self.connections.is_empty() && !lease.is_cut_off(self.started_at, now);
+        let is_over = !lease.is_cut_off(self.started_at, now);
         self.connections.retain(|&token| {
             let Some(Connection { session, activity, flow, .. }) = connections.by_token(token) else {
                 return false;

@@ -37,13 +37,14 @@ impl UntimedReplies {
     }
 
     /// Records the latencies of these replies, which are sent `now`.
+    #[inline]
     pub(in crate::frontend) fn record(
         &mut self,
         connections: &mut Connections,
         stats: &FrontendStats,
         now: MonoTime,
     ) {
-        for (Origin { connection, received, is_logged }, count) in self.0.drain(..) {
+        for &(Origin { connection, received, is_logged }, count) in &self.0 {
             let latency = now.since(received);
             let histogram = if is_logged { &stats.write_ms } else { &stats.read_ms };
             histogram.record_many(latency.get(), count, now);
@@ -51,5 +52,6 @@ impl UntimedReplies {
                 connection.stats.record_latency(latency, count, now);
             }
         }
+        self.0.clear();
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! | job | parts |
 //! |---|---|
-//! | other servers | `peers`, `announcements`, `agreement`, `shortage`, `disk_space` |
+//! | other servers | `peers`, `announcements`, `agreement`, `shortage`, `capacities`, `disk_space` |
 //! | elections | `role`, `failover`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `findings` |
@@ -15,6 +15,7 @@
 
 mod agreement;
 mod announcements;
+mod capacities;
 mod clock;
 mod committed;
 mod disk_lags;
@@ -67,6 +68,7 @@ use crate::service::{Degradation, ServiceView};
 use crate::stalls::StallDetector;
 use crate::{BetweenSteps, Lease};
 use agreement::Agreement;
+use capacities::Capacities;
 use clock::LogClock;
 use committed::CommittedEntries;
 use disk_space::{Backlog, DiskSpace};
@@ -126,6 +128,7 @@ pub struct Core {
     peers: Peers,
     agreement: Agreement,
     memory: Shortage,
+    capacities: Capacities,
     disk_space: DiskSpace,
 
     role: Role,
@@ -176,6 +179,7 @@ impl Core {
             peers: Peers::new(own),
             agreement: Agreement::default(),
             memory: Shortage::default(),
+            capacities: Capacities::default(),
             disk_space: DiskSpace::default(),
             role: Role::new(own, replicator.term()),
             campaigns: Campaigns::default(),
@@ -379,6 +383,7 @@ impl Core {
         }
         self.service.linked(node, now);
         self.log_syncs.linked(node);
+        self.capacities.linked(node, &self.peers, &mut self.effects);
         self.findings.linked(slot);
         self.reports.linked(node);
         self.edited_lines.linked(node);
@@ -482,6 +487,10 @@ impl Core {
                 self.clock.handle_report(node, wall_ms, &self.peers, now);
             }
             PeerFrame::Memory { is_short } => self.memory.record_report(node, is_short, now),
+            PeerFrame::Capacity(bytes) => {
+                self.capacities.record_report(node, bytes);
+                self.settings.ensemble.set_least_capacity(self.capacities.least(&self.peers));
+            }
             PeerFrame::Usage(reports) => sharing.meters.record_reports(node, reports, now),
             PeerFrame::Refused(all) => sharing.meters.record_refusals(all, now),
             PeerFrame::Watched(paths) => sharing.fan_out.set_remote(node, paths, now),
@@ -1381,6 +1390,12 @@ impl Core {
             self.broadcast(peer::MEMORY_REPORT_VERSION, &PeerFrame::Memory { is_short });
         }
         self.memory.expire_reports(now);
+    }
+
+    /// Reports the bytes that the tree and a write may take together on this server. Call on every tick.
+    pub fn update_capacity(&mut self, bytes: u64) {
+        self.capacities.update(bytes, &self.peers, &mut self.effects);
+        self.settings.ensemble.set_least_capacity(self.capacities.least(&self.peers));
     }
 
     /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if

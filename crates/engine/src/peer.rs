@@ -12,7 +12,9 @@ use crate::evidence::SessionEvidence;
 use crate::service::{ServiceFrame, put_ms};
 
 /// Newest supported version of the peer protocol. The oldest is 1.
-pub const VERSION: u16 = 11;
+pub const VERSION: u16 = 12;
+/// First version with [`PeerFrame::Capacity`].
+pub(crate) const CAPACITY_VERSION: u16 = 12;
 /// First version that supports the feature level [`Settings::RELOCATIONS`], and whose Hello states where its addresses come from.
 pub const RELOCATIONS_VERSION: u16 = 11;
 /// First version that supports the feature level [`Settings::BOUNDED_COUNTERS`].
@@ -112,6 +114,7 @@ mod kind {
     pub(super) const SERVICE: u8 = 20;
     pub(super) const RECEIVED: u8 = 21;
     pub(super) const REFUSED: u8 = 22;
+    pub(super) const CAPACITY: u8 = 23;
 }
 
 /// One frame between two cores.
@@ -161,6 +164,8 @@ pub enum PeerFrame {
         /// Set while the shortage lasts.
         is_short: bool,
     },
+    /// The bytes that the tree and a write may take together on the sender. Since version 12.
+    Capacity(u64),
     /// Whether the sender's log cannot grow. Since version 5.
     Disk { is_full: bool },
     /// The sender's findings about sessions without a working connection. Since version 6.
@@ -291,6 +296,10 @@ impl PeerFrame {
                 out.put_u8(kind::MEMORY);
                 out.put_u8((*is_short).into());
             }
+            PeerFrame::Capacity(bytes) => {
+                out.put_u8(kind::CAPACITY);
+                out.put_u64(*bytes);
+            }
             PeerFrame::Disk { is_full } => {
                 out.put_u8(kind::DISK);
                 out.put_u8((*is_full).into());
@@ -405,6 +414,7 @@ impl PeerFrame {
             kind::NOT_MEMBER => PeerFrame::NotMember { index: LogIndex(bytes.try_get_u64().map_err(cut)?) },
             kind::TIME => PeerFrame::Time { wall_ms: bytes.try_get_i64().map_err(cut)? },
             kind::MEMORY => PeerFrame::Memory { is_short: bytes.try_get_u8().map_err(cut)? != 0 },
+            kind::CAPACITY => PeerFrame::Capacity(bytes.try_get_u64().map_err(cut)?),
             kind::DISK => PeerFrame::Disk { is_full: bytes.try_get_u8().map_err(cut)? != 0 },
             kind::FINDINGS => {
                 let all =
@@ -502,6 +512,7 @@ mod tests {
                 },
             })),
             PeerFrame::Disk { is_full: true },
+            PeerFrame::Capacity(5 << 30),
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
             PeerFrame::Refused(vec![RefusedSession { tenant: 9, session: SessionId(-2), ttl: Millis(6) }]),

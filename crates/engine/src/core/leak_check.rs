@@ -32,6 +32,7 @@ impl Core {
             stalls: _,
             last_stall: _,
             memory: _,
+            capacities: _,
             disk_space: _,
             agreement: _,
             backlog_pressure: _,

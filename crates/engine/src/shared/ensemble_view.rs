@@ -21,6 +21,8 @@ pub struct EnsembleView {
     sharing: Sharing,
     /// The oldest protocol version among the other members that are known, or 0 if there is none.
     oldest_version: AtomicU16,
+    /// The least capacity among the other members that have reported one.
+    least_capacity: Mutex<Option<u64>>,
     degradation: Mutex<Option<Degradation>>,
     service: Mutex<Arc<ServiceView>>,
     scheduling_delay_us: AtomicU64,
@@ -69,6 +71,15 @@ impl EnsembleView {
     /// Whether every member is believed to support server ids outside 1 to 254.
     pub(crate) fn is_any_id_known(&self) -> bool {
         self.supports(ANY_ID_VERSION)
+    }
+
+    /// Returns the bytes that the tree and a write may take together on every other member.
+    pub(crate) fn least_capacity(&self) -> u64 {
+        self.least_capacity.lock().unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn set_least_capacity(&self, bytes: Option<u64>) {
+        *self.least_capacity.lock() = bytes;
     }
 
     pub(crate) fn set_oldest_version(&self, version: Option<u16>) {

@@ -69,6 +69,7 @@ struct Measurement {
     supply: MemoryPressure,
     /// Another server whose memory shortage prevents the tree from growing.
     elsewhere: Option<ServerId>,
+    capacity: Option<u64>,
 }
 
 impl Memory {
@@ -116,6 +117,11 @@ impl Memory {
         }
         !self.is_short_elsewhere.load(Ordering::Relaxed)
             && self.measure().is_none_or(|room| peak + room.reserve() / 2 <= room.left())
+    }
+
+    /// Returns the footprint of the tree plus the largest write that [can be applied](Self::can_apply) to it.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.latest.lock().capacity.unwrap_or(u64::MAX)
     }
 
     pub(crate) fn measure(&self) -> Option<MemoryUsage> {
@@ -243,7 +249,13 @@ impl MemoryWatch {
 
     /// Measures the usage, and returns the delay until the next poll.
     fn poll(&mut self) -> Duration {
+        // A poll must not wait for a long write. The previous capacity is still about right.
+        let footprint = self.state.try_read().map(|state| state.footprint());
         let room = self.resources.memory().measure();
+        if let Some((footprint, room)) = footprint.zip(room) {
+            let capacity = footprint + room.left().saturating_sub(room.reserve() / 2);
+            self.resources.memory().latest.lock().capacity = Some(capacity);
+        }
         let tree = || self.state.read().footprint();
         let supply = room.as_ref().map_or(MemoryPressure::Enough, |room| self.detector.update(room, tree));
         let is_overdrawn = supply == MemoryPressure::Short && self.detector.is_overdrawn();

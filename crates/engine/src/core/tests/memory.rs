@@ -7,7 +7,7 @@ use ostler_types::{NodeId, ServerId};
 
 use super::session_reports::frames;
 use super::{TICK_MS, World};
-use crate::peer::{MEMORY_REPORT_VERSION, PeerFrame};
+use crate::peer::{CAPACITY_VERSION, MEMORY_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass, while these nodes are short of memory.
@@ -69,4 +69,35 @@ fn a_shortage_is_reported_once_a_second() {
     let mut world = World::led_by_first(2);
     world.pass_short(Millis(2_500), &[2]);
     assert_eq!(frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Memory { .. })).count(), 3);
+}
+
+#[test]
+fn each_server_knows_the_least_capacity_of_the_others() {
+    const MIB: u64 = 1 << 20;
+    let mut world = World::led_by_first(3);
+    let mut least_after = |reports: &[(u64, u64)]| {
+        reports.iter().for_each(|&(node, mib)| world.core(node).update_capacity(mib * MIB));
+        world.settle();
+        let sent = world.sent.iter().filter(|(.., frame)| matches!(frame, PeerFrame::Capacity(_))).count();
+        ([1, 2, 3].map(|node| world.core(node).settings.ensemble.least_capacity() / MIB), sent)
+    };
+    assert_eq!(least_after(&[]), ([u64::MAX / MIB; 3], 0));
+    assert_eq!(least_after(&[(1, 900), (2, 800), (3, 42)]), ([40, 40, 800], 6));
+    assert_eq!(least_after(&[(3, 43)]), ([40, 40, 800], 6), "a small change is not reported");
+    assert_eq!(least_after(&[(3, 1_000)]), ([800, 900, 800], 8));
+}
+
+#[test]
+fn a_capacity_is_repeated_on_a_new_link_unless_that_leads_to_an_earlier_release() {
+    for (version, expected) in [(CAPACITY_VERSION - 1, 1), (CAPACITY_VERSION, 2)] {
+        let mut world = World::led_by_first(3);
+        let now = world.now;
+        world.core(1).update_capacity(1 << 30);
+        world.core(1).link_up(NodeId(2), 2.into(), version, now);
+        world.settle();
+        assert_eq!(
+            frames(&world, 1, 2).filter(|frame| matches!(frame, PeerFrame::Capacity(_))).count(),
+            expected
+        );
+    }
 }

@@ -52,7 +52,8 @@ def call(port: int, requests: Iterable[floods.Request]) -> list[float]:
             begun = time.perf_counter()
             connection.sendall(frame)
             # Release 0.5.0 sends unsolicited ping replies during a long command.
-            while (reply := replies.read(int.from_bytes(replies.read(4), "big"))).startswith(floods.encode(PING_XID)):
+            is_ping = request is not None and request[0] == floods.PING
+            while (reply := replies.read(int.from_bytes(replies.read(4), "big"))).startswith(floods.encode(PING_XID)) and not is_ping:
                 pass
             times.append((time.perf_counter() - begun) * 1000)
             if not reply:

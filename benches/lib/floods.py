@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 # An operation code and its body.
 Request = tuple[int, bytes]
 CREATE, DELETE, GET_DATA, SET_DATA, GET_CHILDREN, MULTI, AUTH, ADD_WATCH, REMOVE_RECURSIVE, CLOSE = 1, 2, 4, 5, 8, 14, 100, 106, 503, -11
+PING = 11
 # Operations in a multi that builds or deletes a subtree.
 BATCH = 1000
 

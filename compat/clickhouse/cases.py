@@ -52,14 +52,25 @@ def large_map_table(query: Query) -> None:
     for first in range(30_000, 30_070):
         query(f"insert into d.m select {first}, repeat('x', 500000)")
     expect(query("select count(), sum(length(v)) from d.m"), "30070,35000000")
-    try:
-        query("insert into d.m select number, repeat('x', 500000) from numbers(40000, 10)")
-    except RuntimeError as error:
-        if "Bad arguments" not in str(error):
-            raise
-    else:
-        raise AssertionError("a write beyond jute.maxbuffer has succeeded")
-    expect(query("select count() from d.m"), "30070")
+    query("drop table d.m sync")
+
+
+def large_multis(query: Query) -> None:
+    """An insert is one multi. It may have 16 MiB, but each of its values only jute.maxbuffer."""
+    query("create table d.m (k UInt64, v String) engine=KeeperMap('/m') primary key k")
+    query("insert into d.m select number, repeat('x', 100) from numbers(30000)")
+    query("insert into d.m select number, repeat('x', 500000) from numbers(30000, 33)")
+    session = query("select client_id from system.zookeeper_connection")
+    for rows, size in ((34, 500_000), (2, 1_048_576)):
+        try:
+            query(f"insert into d.m select number, repeat('xx', {size // 2}) from numbers(40000, {rows})")
+        except RuntimeError as error:
+            if "Bad arguments" not in str(error):
+                raise
+        else:
+            raise AssertionError(f"{rows} values of {size} bytes were accepted")
+    expect(query("select client_id from system.zookeeper_connection"), session)
+    expect(query("select count() from d.m"), "30033")
     query("drop table d.m sync")
 
 
@@ -93,6 +104,8 @@ CASES: dict[str, tuple[str, Callable[[Query], None]]] = {
         map_table,
     ),
     "large_map_table": ("<use_xid_64>true</use_xid_64><use_compression>true</use_compression>", large_map_table),
+    "large_multis": ("", large_multis),
+    "large_multis_compressed": ("<use_xid_64>true</use_xid_64><use_compression>true</use_compression>", large_multis),
     "traces": ("<pass_opentelemetry_tracing_context>true</pass_opentelemetry_tracing_context>", map_table),
 }
 

@@ -295,6 +295,8 @@ pub struct ElectionTiming {
 pub struct RequestLimits {
     /// `jute.maxbuffer`: maximum request size in bytes. 1 to 2^31-1.
     pub max_frame_bytes: NonZeroU32,
+    /// Whether `jute.maxbuffer` is set. It then also limits the multis of ClickHouse.
+    pub is_max_frame_set: bool,
     /// `jute.maxbuffer.extrasize`: bytes by which one string or buffer in a message may exceed it. At least 1024.
     pub extra_bytes: NonZeroU32,
     /// `globalOutstandingLimit`: requests in flight above which sockets are not read.

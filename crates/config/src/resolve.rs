@@ -561,6 +561,7 @@ fn requests(reader: &mut Reader) -> RequestLimits {
     let extra = extra.map(|extra| reader.at_least("jute.maxbuffer.extrasize", extra, 1024));
     RequestLimits {
         max_frame_bytes: positive(max_frame),
+        is_max_frame_set: reader.text("jute.maxbuffer").is_some(),
         extra_bytes: positive(extra.unwrap_or(max_frame).max(1024)),
         max_outstanding: positive(reader.system_number("globalOutstandingLimit", POSITIVE)),
         sends_exact_errors: reader.switch("ostler.exactErrors"),

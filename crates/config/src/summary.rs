@@ -64,7 +64,13 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all.push(("maxSessionTimeout", json!(timeouts.max_ms())));
     let sync_limit = timeouts.sync_limit().map(|limit| limit.as_millis() as u64 / u64::from(tick_ms.get()));
     all.push(("syncLimit", json!(sync_limit)));
-    let RequestLimits { max_frame_bytes, extra_bytes, max_outstanding, sends_exact_errors } = requests;
+    let RequestLimits {
+        max_frame_bytes,
+        is_max_frame_set: _,
+        extra_bytes,
+        max_outstanding,
+        sends_exact_errors,
+    } = requests;
     all.push(("jute.maxbuffer", json!(max_frame_bytes)));
     all.push(("jute.maxbuffer.extrasize", json!(extra_bytes)));
     all.push(("globalOutstandingLimit", json!(max_outstanding)));

@@ -148,6 +148,7 @@ impl Server {
         let settings = FrontendSettings {
             server: 1.into(),
             max_frame: 1 << 20,
+            max_keeper_multi: 0,
             limits: Limits::default(),
             session_timeout_ms: 1_000..=40_000,
             outstanding_limit: 1_000,

@@ -77,6 +77,7 @@ pub use extensions::records::api::ApiRequest;
 pub use extensions::records::snapshots::{SnapshotName, SnapshotRead};
 use limits::ceiling::Ceilings;
 use limits::flow_control::{FlowControl, Ready};
+pub use limits::large_multi::Oversize;
 use lock::{Drained, StateLock};
 pub use read::long_reply::{CHILDREN_AT_ONCE, ReadMemory};
 use session::assessment::{Assessment, Assessor};
@@ -100,6 +101,8 @@ pub struct FrontendSettings {
     pub server: ServerId,
     /// Largest frame accepted, bytes (`jute.maxbuffer`).
     pub max_frame: usize,
+    /// Largest multi accepted from a ClickHouse client, bytes, if that exceeds `max_frame`.
+    pub max_keeper_multi: usize,
     /// Longest string or buffer accepted (`jute.maxbuffer` + `jute.maxbuffer.extrasize`).
     pub limits: Limits,
     /// Bounds of a negotiated session timeout, milliseconds.
@@ -221,7 +224,7 @@ pub enum Effect {
     /// The SASL login of the client at this address failed. The reason is not sent to the client.
     LoginFailed(SocketAddr, ostler_sasl::Failure),
     /// A request of the client at this address, in this session, was refused for its size.
-    Oversized(SocketAddr, SessionId, crate::LargePacket),
+    Oversized(SocketAddr, SessionId, crate::LargePacket, Oversize),
     /// A write was refused because this tenant exceeds its share of scarce memory.
     OverMemoryShare(Arc<str>),
     /// A request of the client at this address, in this session, waits at a limit of this tenant, or for disk space or memory.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use ostler_datadir::recovery::PROGRESS_MS;
 use ostler_engine::{
-    ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Finding, LargePacket, SessionEnd,
+    ClosedConnection, ConnectionEnd, CoreNotice, ExpiryAlarm, Finding, LargePacket, Oversize, SessionEnd,
 };
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_platform::log_throttle::LogThrottle;
@@ -43,12 +43,30 @@ pub(crate) fn session_ended(end: &SessionEnd) {
 }
 
 /// Logs a request that was refused for its size.
-pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePacket) {
-    const LINE: Line = Line::warning(
-        "refused a request that is larger than jute.maxbuffer (BADARGUMENTS): split the data, or raise jute.maxbuffer \
-         on all servers and clients",
-    );
-    if let Some(text) = log_rate_limit::due(LINE) {
+pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePacket, why: Oversize) {
+    let text = match why {
+        Oversize::Limit if request.operation() == "multi" => {
+            "refused a multi that is larger than jute.maxbuffer (BADARGUMENTS): split it, or raise jute.maxbuffer on all servers. \
+             ClickHouse before 22.7 loses its session at this error: set jute.maxbuffer=16777216 for its mutations"
+        }
+        Oversize::Limit => {
+            "refused a request that is larger than jute.maxbuffer (BADARGUMENTS): split the data, or raise jute.maxbuffer \
+             on all servers and clients"
+        }
+        Oversize::MultiLimit => {
+            "refused a multi of ClickHouse that is larger than 16 MiB, or than 1/16 of this server's memory (BADARGUMENTS): \
+             run the statement for fewer partitions or rows at once, or raise jute.maxbuffer on all servers"
+        }
+        Oversize::OlderMember => {
+            "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member runs an \
+             older release: finish the upgrade, or raise jute.maxbuffer on all servers"
+        }
+        Oversize::Memory => {
+            "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member lacks the \
+             memory to apply it: raise the memory limit of all servers, or run the statement for fewer partitions or rows at once"
+        }
+    };
+    if let Some(text) = log_rate_limit::due(Line::warning(text)) {
         let LargePacket { path, bytes, .. } = request;
         tracing::warn!(%peer, %session, operation = request.operation(), ?path, bytes, "{text}");
     }

@@ -33,6 +33,8 @@ pub const FEATURE_FLAGS: &str = "/keeper/feature_flags";
 pub const API_VERSION: &str = "/keeper/api_version";
 /// The znode with the size of the largest request, its length field included: a decimal number.
 pub const MAX_REQUEST_SIZE: &str = "/keeper/max_request_size";
+/// The longest multi that Ostler accepts from a Keeper client by default, in bytes.
+pub const MAX_MULTI_BYTES: usize = 16 << 20;
 /// The znode with the name of the server's zone.
 pub const AVAILABILITY_ZONE: &str = "/keeper/availability_zone";
 

@@ -613,6 +613,7 @@ impl Server {
         FrontendSettings {
             server: self.id.into(),
             max_frame,
+            max_keeper_multi: 0,
             limits: Limits { max_field_bytes: max_frame },
             session_timeout_ms: SESSION_TIMEOUT_MS,
             outstanding_limit: self.bounds.outstanding,

@@ -88,7 +88,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "1048575",
         "bytes",
         "Sets the maximum request size. A larger request fails with BADARGUMENTS, and the connection \
-         stays open.",
+         stays open. Unless this is set, a multi of ClickHouse may have up to 16 MiB.",
     ),
     honoured(
         "jute.maxbuffer.extrasize",

@@ -147,6 +147,12 @@ pub(super) fn remarks(life: &Life, cause: Cause, circumstances: &Circumstances) 
              jute.maxbuffer on all servers and clients.",
             counted(oversized as usize, "request")
         ));
+        if oversized_request.as_ref().is_some_and(|last| last.operation == "multi") {
+            remarks.push_str(
+                " ClickHouse before 22.7 abandons its session at this error: set jute.maxbuffer=16777216 on all servers \
+                 for its mutations. For a later release, the server's log has the cause of the refusal.",
+            );
+        }
     }
     let throttled = sum(|connection| connection.throttled);
     if throttled > 0 {

@@ -8,5 +8,6 @@ pub(super) mod eviction;
 pub(super) mod flow_control;
 pub(super) mod growth;
 pub(super) mod handle;
+pub(super) mod large_multi;
 pub(super) mod refusals;
 pub(super) mod shares;

@@ -90,6 +90,7 @@ pub(super) fn settings() -> FrontendSettings {
     FrontendSettings {
         server: 3.into(),
         max_frame: 1 << 20,
+        max_keeper_multi: 0,
         limits: Limits { max_field_bytes: 1 << 20 },
         session_timeout_ms: 1_000..=40_000,
         outstanding_limit: 1000,

@@ -9,22 +9,24 @@ use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot, WriteId};
-use ostler_wire::{OpCode, Request};
+use ostler_wire::{OpCode, Request, RequestHeader, first_path};
 
 use super::extensions::records::{RecordsWrite, is_record};
 use super::extensions::tenants::write_rate::Metering;
 use super::limits::flow_control::LARGE_REQUEST;
 use super::limits::growth::Cost;
+use super::limits::large_multi::{self, Oversize};
 use super::limits::refusals::RESOURCES_EXHAUSTED;
 use super::request::decoder::HEAD_BYTES;
+use super::request::operation::Operation;
 use super::request::request_queue::Wait;
 use super::request::write_request::{Step, WriteRequest};
 use super::request::{ClientRequest, RequestContext, Stop, require};
 use super::stats::{audit, incidents};
-use super::{ConnectionEnd, Frontend};
-use crate::ConnId;
+use super::{ConnectionEnd, Effect, Frontend};
 use crate::codec::command::NumberedWrite;
 use crate::codec::operation::to_operation;
+use crate::{ConnId, LargePacket};
 
 /// The close of a session with more ephemeral znodes than this is charged to its client.
 const UNCHARGED_EPHEMERALS: usize = 256;
@@ -116,6 +118,19 @@ impl Frontend {
         }
         let action = action.map_err(Stop::Refuse)?;
         let cost = self.cost_of(id, write, state)?;
+        let len = RequestHeader::BYTES + request.body.len();
+        if len > self.settings.max_frame
+            && let Err(why) = large_multi::admit_write(
+                write,
+                cost,
+                self.flow.held_bytes() as u64,
+                &self.settings,
+                require(state)?,
+            )
+        {
+            self.record_oversized(id, request.operation, &request.body, len, why, now);
+            return Err(Stop::Refuse(ErrorCode::BadArguments));
+        }
         self.check_resources(id, write, cost, state)?;
         self.tenants.check_size(handle!(self, id), write, state)?;
         if let Some(action) = action {
@@ -268,5 +283,26 @@ impl Frontend {
         self.commands.tickets.add(command, ticket);
         self.flow.push_write(&mut self.connections[id], request.released(0), sequence);
         self.flow.mark_ending(&mut self.connections[id]);
+    }
+
+    /// Records a request of `len` bytes that is refused for its size. `start` is the start of its body.
+    #[cold]
+    pub(super) fn record_oversized(
+        &mut self,
+        id: ConnId,
+        operation: Operation,
+        start: &[u8],
+        len: usize,
+        why: Oversize,
+        now: MonoTime,
+    ) {
+        self.stats.oversized.add(1);
+        let (connection, code) = (&mut self.connections[id], operation.code());
+        connection.oversized += 1;
+        let (session, request) =
+            (connection.session.id(), LargePacket::new(code, first_path(code, start), len));
+        self.effects.push(Effect::Oversized(connection.peer, session, request.clone(), why));
+        self.settings.recorder.oversized(session, request, now);
+        connection.record_refused_if_doubled(connection.oversized, &self.settings.recorder);
     }
 }

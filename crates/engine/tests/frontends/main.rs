@@ -14,6 +14,7 @@ mod fences;
 mod in_doubt;
 mod keeper;
 mod keeper_order;
+mod large_multis;
 mod large_reads;
 mod limits;
 mod lists;

@@ -61,6 +61,7 @@ impl Audited {
 pub struct Options {
     pub frontends: usize,
     pub max_frame: usize,
+    pub max_keeper_multi: usize,
     pub outstanding_limit: usize,
     pub unsent_limit: usize,
     pub read_memory: Arc<ostler_engine::ReadMemory>,
@@ -77,6 +78,7 @@ impl Default for Options {
         Options {
             frontends: 2,
             max_frame: 1 << 20,
+            max_keeper_multi: 0,
             outstanding_limit: 1000,
             unsent_limit: 256 << 20,
             read_memory: ostler_engine::ReadMemory::new(4 << 20, 16 << 20),
@@ -258,6 +260,7 @@ impl World {
             let settings = FrontendSettings {
                 server: 1.into(),
                 max_frame: options.max_frame,
+                max_keeper_multi: options.max_keeper_multi,
                 limits: Limits { max_field_bytes: options.max_frame + 1024 },
                 session_timeout_ms: 1_000..=40_000,
                 outstanding_limit: options.outstanding_limit,

@@ -37,6 +37,7 @@ mod http;
 mod io_threads;
 mod kill;
 mod large_input;
+mod large_multis;
 mod leader;
 mod linearizable;
 mod load;

@@ -607,7 +607,9 @@ impl Worker {
                     // The login threads outlive the workers.
                     let _ = self.logins.send((self.frontend_id, step));
                 }
-                Effect::Oversized(peer, session, request) => session_log::oversized(peer, session, &request),
+                Effect::Oversized(peer, session, request, why) => {
+                    session_log::oversized(peer, session, &request, why)
+                }
                 Effect::OverMemoryShare(tenant) => session_log::over_memory_share(&tenant),
                 Effect::Delayed(peer, session, tenant) => {
                     session_log::delayed(peer, session, tenant.as_deref())

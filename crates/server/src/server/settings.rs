@@ -17,7 +17,7 @@ use ostler_tree::{Member, Settings};
 use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
 use ostler_types::{NodeId, ServerId};
-use ostler_wire::Limits;
+use ostler_wire::{Limits, keeper};
 
 use super::shared::Shared;
 
@@ -32,6 +32,12 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared) -> Front
     FrontendSettings {
         server: server_id(config),
         max_frame,
+        // ClickHouse applies the announced limit of long reads to all requests.
+        max_keeper_multi: if requests.is_max_frame_set {
+            0
+        } else {
+            keeper::MAX_MULTI_BYTES.min(sizes.long_reads)
+        },
         limits: Limits { max_field_bytes: max_frame.saturating_add(requests.extra_bytes.get() as usize) },
         session_timeout_ms: timeouts.min_ms()..=timeouts.max_ms(),
         outstanding_limit: (requests.max_outstanding.get() as usize / sizes.workers).max(1),

@@ -6,11 +6,12 @@
 
 use ostler_types::ErrorCode;
 use ostler_types::time::MonoTime;
-use ostler_wire::first_path;
 
 use super::clearance::Clearance;
+use crate::ConnId;
 use crate::frontend::connection::session_state::Service;
 use crate::frontend::connection::{ConnectionEnd, Pause};
+use crate::frontend::limits::large_multi::{self, Oversize};
 use crate::frontend::limits::refusals::LIMIT_REACHED;
 use crate::frontend::request::decoder::{Frame, HEAD_BYTES, Halt, Head, Input, Piece, is_ping};
 use crate::frontend::request::operation::Kind;
@@ -18,7 +19,6 @@ use crate::frontend::request::{Body, ClientRequest};
 use crate::frontend::session::login;
 use crate::frontend::stats::audit;
 use crate::frontend::{Drained, Effect, Frontend};
-use crate::{ConnId, LargePacket};
 
 impl Frontend {
     /// Processes bytes that were read from a connection's socket.
@@ -201,7 +201,29 @@ impl Frontend {
             Frame::Whole(head, body) => {
                 self.take_whole(id, head, body, state, now).map(|()| HEAD_BYTES + body.len())
             }
-            Frame::Long(head, start) => self.take_head(id, head, start, locked()?, now).map(|()| HEAD_BYTES),
+            Frame::Long(head, start) => self.take_long(id, head, start, locked()?, now),
+        }
+    }
+
+    /// Handles a frame that exceeds `jute.maxbuffer`, or a long setWatches. `start` is the part of its body that has arrived.
+    #[cold]
+    fn take_long(
+        &mut self,
+        id: ConnId,
+        head: Head,
+        start: &[u8],
+        state: Drained<'_>,
+        now: MonoTime,
+    ) -> Result<usize, Halt> {
+        match large_multi::admit_frame(
+            &self.connections[id],
+            head.operation,
+            head.frame_len(),
+            &self.settings,
+        ) {
+            Ok(()) if start.len() < head.body_len => Err(Halt::Wait),
+            Ok(()) => self.take_whole(id, head, start, Some(state), now).map(|()| HEAD_BYTES + start.len()),
+            Err(why) => self.take_head(id, head, start, why, state, now).map(|()| HEAD_BYTES),
         }
     }
 
@@ -243,13 +265,13 @@ impl Frontend {
         Ok(())
     }
 
-    /// Decides what becomes of the body of a long request. `start` is the part that has arrived.
-    #[cold]
+    /// Decides what becomes of the body of a request that is not received whole. If it is refused, the reason is `why`.
     fn take_head(
         &mut self,
         id: ConnId,
         head: Head,
         start: &[u8],
+        why: Oversize,
         state: Drained<'_>,
         now: MonoTime,
     ) -> Result<(), Halt> {
@@ -266,7 +288,8 @@ impl Frontend {
                 return self.begin_long_request(id, head);
             }
             Clearance::Serve if operation.kind() == Kind::Auth => {
-                self.record_oversized(id, head, start, now);
+                self.count_received(id);
+                self.record_oversized(id, operation, start, head.frame_len(), why, now);
                 audit::failed_login(
                     &self.connections[id],
                     &self.settings,
@@ -278,7 +301,8 @@ impl Frontend {
                 return Err(Halt::Wait);
             }
             Clearance::Serve => {
-                self.record_oversized(id, head, start, now);
+                self.count_received(id);
+                self.record_oversized(id, operation, start, head.frame_len(), why, now);
                 self.refuse_on_arrival(id, &request, ErrorCode::BadArguments, state, now);
             }
         }
@@ -329,17 +353,6 @@ impl Frontend {
         self.count_received(id);
         self.shares.count_refusal(handle!(self, id));
         self.refuse_on_arrival(id, request, LIMIT_REACHED, state, now);
-    }
-
-    fn record_oversized(&mut self, id: ConnId, head: Head, start: &[u8], now: MonoTime) {
-        self.count_received(id);
-        self.stats.oversized.add(1);
-        let (connection, code) = (&mut self.connections[id], head.operation.code());
-        connection.oversized += 1;
-        let request = LargePacket::new(code, first_path(code, start), head.frame_len());
-        self.effects.push(Effect::Oversized(connection.peer, connection.session.id(), request.clone()));
-        self.settings.recorder.oversized(connection.session.id(), request, now);
-        connection.record_refused_if_doubled(connection.oversized, &self.settings.recorder);
     }
 
     #[inline(always)]

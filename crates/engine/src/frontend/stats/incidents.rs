@@ -52,7 +52,7 @@ pub(in crate::frontend) fn large_write(
     request: &ClientRequest<'_>,
     now: MonoTime,
 ) {
-    let (op, limit) = (request.operation.nearest(), settings.max_frame);
+    let (op, limit) = (request.operation.nearest(), settings.max_frame_of(connection, request.operation));
     let (path, bytes) =
         (first_path(op.code(), &request.body), ostler_wire::RequestHeader::BYTES + request.body.len());
     match op {

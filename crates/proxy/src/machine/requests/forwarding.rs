@@ -1,9 +1,10 @@
 //! Takes requests from the client's input, and decides when each is sent.
 
 use ostler_types::Xid;
+use ostler_types::threshold::scaled;
 use ostler_types::time::MonoTime;
 use ostler_wire::frame::{self, LENGTH_BYTES};
-use ostler_wire::{OpCode, Request, RequestHeader, proxy};
+use ostler_wire::{OpCode, Request, RequestHeader, keeper, proxy};
 
 use super::{Overtaking, Pending, Recovery, append};
 use crate::machine::link::Phase;
@@ -38,7 +39,8 @@ impl Relay {
 
     /// The longest request that is kept until its reply.
     fn max_kept(&self) -> usize {
-        self.allowance.min(queue_bytes().max(self.max_frame())).max(self.input.capacity())
+        let multi = if self.traits.is_keeper { scaled(keeper::MAX_MULTI_BYTES) } else { 0 };
+        self.allowance.min(queue_bytes().max(self.max_frame()).max(multi)).max(self.input.capacity())
     }
 
     /// Whether a frame of this length has credentials. They are needed for every later move, so they are kept at any allowance.

@@ -63,7 +63,7 @@ pub(in crate::frontend) fn data_at(
         FEATURE_FLAGS => Some(feature_flags(features(state)).into()),
         API_VERSION => Some(VERSION.into()),
         MAX_REQUEST_SIZE => {
-            // ClickHouse applies this to all requests. A write beyond `jute.maxbuffer` gets the same error from the server.
+            // ClickHouse applies this to all requests. A write beyond its own, lower limit gets the same error from the server.
             let most = settings.max_read_frame().saturating_add(frame::LENGTH_BYTES);
             Some(most.min(i32::MAX as usize).to_string().into())
         }

@@ -75,18 +75,18 @@ impl Connection {
 
     /// Returns the bytes that must be reserved before more input is read. An incomplete record does not tell the length of its
     /// request, so it needs a large reservation, and counts only if `counts_record`.
-    fn required_reservation(&self, max_frame: usize, counts_record: bool) -> usize {
+    fn required_reservation(&self, settings: &FrontendSettings, counts_record: bool) -> usize {
         let held = if counts_record { self.held_input() } else { self.buffered() };
         if held < ALLOWANCE || !self.session.is_established() {
             return 0;
         }
         match self.decoder.buffer().first_chunk() {
-            // A frame longer than `max_frame` is not buffered here.
+            // A frame longer than the limit is not buffered here.
             Some(length) if !self.decoder.is_streaming() => {
-                held.max(max_frame.min(u32::from_be_bytes(*length) as usize))
+                held.max(settings.max_multi_of(self).min(u32::from_be_bytes(*length) as usize))
             }
             // The buffer holds a path of a long setWatches, a compressed block or a record.
-            _ => max_frame,
+            _ => settings.max_frame,
         }
     }
 
@@ -160,7 +160,7 @@ impl FlowControl {
             && connection.flow.input.progress.received == connection.stats.received;
         // The grant itself may have ended the rationing, which would start again without the reservation.
         let counts_record = is_kept || self.is_input_rationed(settings);
-        let required = connection.required_reservation(settings.max_frame, counts_record);
+        let required = connection.required_reservation(settings, counts_record);
         self.release_input(connection);
         if required > 0 && (is_kept || self.may_reserve(connection, required, settings)) {
             self.input.resize(&mut connection.flow.input.reservation, required);
@@ -200,7 +200,7 @@ impl FlowControl {
             let first = &connections[token.id];
             !waits_for(first, Pause::Input)
                 || self.input.fits(
-                    first.required_reservation(settings.max_frame, self.is_input_rationed(settings)),
+                    first.required_reservation(settings, self.is_input_rationed(settings)),
                     reservation_limit(settings),
                 )
         })
@@ -217,7 +217,7 @@ impl FlowControl {
         if !waits_for(connection, Pause::Input) {
             return None;
         }
-        let required = connection.required_reservation(settings.max_frame, self.is_input_rationed(settings));
+        let required = connection.required_reservation(settings, self.is_input_rationed(settings));
         self.release_input(connection);
         self.input.resize(&mut connection.flow.input.reservation, required);
         connection.note_input_progress(true, now);

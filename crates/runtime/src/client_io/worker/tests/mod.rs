@@ -179,6 +179,7 @@ impl Fixture {
         let settings = FrontendSettings {
             server: 1.into(),
             max_frame: LARGE_BYTES,
+            max_keeper_multi: 0,
             limits: Default::default(),
             session_timeout_ms: TIMEOUT_MS..=TIMEOUT_MS,
             outstanding_limit: 1_000,

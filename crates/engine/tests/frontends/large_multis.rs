@@ -1,0 +1,100 @@
+//! Multis of ClickHouse that exceed `jute.maxbuffer`.
+
+use std::sync::atomic::Ordering;
+
+use ostler_types::ErrorCode;
+use ostler_types::time::Millis;
+use ostler_wire::Request;
+use ostler_wire::multi::WriteOp;
+
+use crate::keeper::clickhouse;
+use crate::world::{Options, Peer, World, code, create_with, get};
+
+const MAX_FRAME: usize = 10_000;
+const MAX_MULTI: usize = 100_000;
+
+fn world() -> World {
+    World::with(&Options { max_frame: MAX_FRAME, max_keeper_multi: MAX_MULTI, ..Options::default() })
+}
+
+fn frame(request: &Request<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request.encode(ostler_types::Xid(7), &mut bytes);
+    bytes
+}
+
+/// A multi that creates `/0`, `/1` and so on, with data of these lengths.
+fn multi(lengths: &[usize]) -> Vec<u8> {
+    let znodes: Vec<_> =
+        lengths.iter().enumerate().map(|(at, &len)| (format!("/{at}"), vec![0; len])).collect();
+    let creates = znodes.iter().map(|(path, data)| match create_with(path, data, 0) {
+        Request::Create(create) => WriteOp::Create(create),
+        _ => unreachable!(),
+    });
+    frame(&Request::Multi(creates.collect()))
+}
+
+/// A multi of a dozen creates whose frame has this length.
+fn multi_of(frame_len: usize) -> Vec<u8> {
+    let data = frame_len + 4 - multi(&[0; 12]).len();
+    multi(&std::array::from_fn::<_, 12, _>(|at| (data + at) / 12))
+}
+
+/// Sends a multi in pieces and a read behind it. Returns whether the multi was applied. Otherwise it must be refused, in order.
+fn is_applied(world: &mut World, peer: Peer, multi: &[u8]) -> bool {
+    for piece in [multi, &frame(&get("/0", false))].concat().chunks(7_000) {
+        world.send(peer, piece);
+        world.settle();
+    }
+    world.advance(Millis(100));
+    let errors: Vec<_> = world.frames(peer).iter().map(|frame| frame.err).collect();
+    let refused = [ErrorCode::BadArguments, ErrorCode::NoNode].map(code);
+    assert_eq!(
+        (errors, world.closed(peer)),
+        (if world.exists("/0") { vec![0; 2] } else { refused.into() }, None)
+    );
+    assert_eq!(world.stats[0].oversized.get(), u64::from(!world.exists("/0")));
+    world.exists("/0")
+}
+
+#[test]
+fn only_clickhouse_may_exceed_the_limit_and_only_up_to_its_own() {
+    for (is_clickhouse, len, expected) in [
+        (true, MAX_FRAME + 1, true),
+        (true, MAX_MULTI, true),
+        (true, MAX_MULTI + 1, false),
+        (false, MAX_FRAME, true),
+        (false, MAX_FRAME + 1, false),
+    ] {
+        let mut world = world();
+        let session = if is_clickhouse { clickhouse(&mut world) } else { world.connect(0, 40_000) };
+        assert_eq!(is_applied(&mut world, session.peer, &multi_of(len)), expected, "{is_clickhouse} {len}");
+    }
+}
+
+#[test]
+fn a_value_has_the_same_limit_inside_a_large_multi_and_on_its_own() {
+    let longest = MAX_FRAME + 4 - frame(&create_with("/0", b"", 0)).len();
+    for (len, expected) in [(longest, true), (longest + 1, false)] {
+        for request in [multi(&[len, 5_000]), frame(&create_with("/0", &vec![0; len], 0))] {
+            let mut world = world();
+            let peer = clickhouse(&mut world).peer;
+            assert_eq!(is_applied(&mut world, peer, &request), expected);
+        }
+    }
+}
+
+#[test]
+fn without_memory_a_large_multi_gets_the_error_that_keeps_the_session() {
+    let shortages: [fn(&mut World); 3] = [
+        |world| world.room.headroom.store(8 * 50_000 - 1, Ordering::Relaxed),
+        |world| world.room.largest_write.store(200_000, Ordering::Relaxed),
+        |world| world.set_memory(false),
+    ];
+    for shortage in shortages {
+        let mut world = world();
+        let peer = clickhouse(&mut world).peer;
+        shortage(&mut world);
+        assert!(!is_applied(&mut world, peer, &multi_of(50_000)));
+    }
+}

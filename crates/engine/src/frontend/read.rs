@@ -25,6 +25,7 @@ use ostler_watches::Modes;
 use ostler_wire::keeper::{Read, ReplyForm};
 use ostler_wire::{OpCode, ReplyWriter, Request, first_path};
 
+use super::extensions::keeper::znodes;
 use super::extensions::records::reads::{self, Served};
 use super::extensions::records::{is_record, is_record_read};
 use super::limits::ceiling::may_refuse_watches;
@@ -142,7 +143,9 @@ impl Frontend {
             return self.serve_record(cx, request);
         }
         self.set_watch(cx, watching, result);
-        if let (Some(Read::GetData { path, .. }), Ok(())) = (query.as_read(), result) {
+        if let (Some(Read::GetData { path, .. }), Ok(())) = (query.as_read(), result)
+            && znodes::is_virtual(path)
+        {
             let detects_restarts = self.settings.detects_clickhouse_restarts;
             self.connections[cx.id].keeper.observe_get_data(path, cx.state, detects_restarts);
         }
@@ -316,7 +319,9 @@ impl Frontend {
         let source = Source::new(cx, &self.settings, &connection.auth, request, form);
         let result =
             cursor.reply_at_once(query, &source, cx.xid, connection.output.bytes(), &mut self.lists, bytes);
-        self.shares.charge_visits(handle!(self, cx.id), cursor.counted(), cx.now);
+        if cursor.counted() > 0 {
+            self.shares.charge_visits(handle!(self, cx.id), cursor.counted(), cx.now);
+        }
         if query.is_none() && result == Ok(true) && cursor.denied.is_some() {
             incidents::denied(&self.connections[cx.id], &self.settings, request, cursor.denied, cx.now);
         }

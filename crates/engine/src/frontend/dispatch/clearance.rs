@@ -32,7 +32,7 @@ impl Frontend {
         state: Option<&State>,
         now: MonoTime,
     ) -> Clearance {
-        let (connection, shares, tenants) = (handle!(self, id), &mut self.shares, &self.tenants);
+        let (connection, shares) = (handle!(self, id), &mut self.shares);
         let is_read = match operation.kind() {
             Kind::Read => true,
             Kind::Write => false,
@@ -43,30 +43,46 @@ impl Frontend {
             return Clearance::Wait;
         }
         connection.turn.begin_request(body.len());
-        if tenants.applies_to(connection) {
-            if !tenants.refresh_tenancy(connection, &self.watches, state) {
-                return Clearance::Wait;
-            }
-            let Some(charges) = tenants.assign(connection, operation, body, self.settings.limits, state)
-            else {
-                return Clearance::Wait;
-            };
-            let has_slots = charges.values().all(|(tenant, _)| {
-                tenants.join(connection, tenant, state, now) || connection.delay_for_slot(tenant, shares, now)
-            });
-            if !has_slots {
-                return Clearance::Refuse;
+        if self.tenants.applies_to(connection) {
+            let clearance = self.clear_for_tenant(id, operation, body, state, now);
+            if clearance != Clearance::Serve {
+                return clearance;
             }
         } else {
             connection.select_account(first_path(operation.code(), body));
         }
-        if is_read && !connection.must_defer(operation, Kind::Read) && shares.pause_for_turn(connection, now)
-        {
-            return Clearance::Wait;
-        }
-        if is_read && cost::of_paths(body.len()) > 0 {
-            shares.charge_read(connection, cost::of_paths(body.len()), now);
+        if is_read {
+            let (connection, shares) = (handle!(self, id), &mut self.shares);
+            if !connection.must_defer(operation, Kind::Read) && shares.pause_for_turn(connection, now) {
+                return Clearance::Wait;
+            }
+            if cost::of_paths(body.len()) > 0 {
+                shares.charge_read(connection, cost::of_paths(body.len()), now);
+            }
         }
         Clearance::Serve
+    }
+
+    #[inline(never)]
+    fn clear_for_tenant(
+        &mut self,
+        id: ConnId,
+        operation: Operation,
+        body: &[u8],
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Clearance {
+        let (connection, tenants) = (handle!(self, id), &self.tenants);
+        if !tenants.refresh_tenancy(connection, &self.watches, state) {
+            return Clearance::Wait;
+        }
+        let Some(charges) = tenants.assign(connection, operation, body, self.settings.limits, state) else {
+            return Clearance::Wait;
+        };
+        let has_slots = charges.values().all(|(tenant, _)| {
+            tenants.join(connection, tenant, state, now)
+                || connection.delay_for_slot(tenant, &mut self.shares, now)
+        });
+        if has_slots { Clearance::Serve } else { Clearance::Refuse }
     }
 }

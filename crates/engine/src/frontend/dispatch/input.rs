@@ -96,7 +96,9 @@ impl Frontend {
     ) {
         if !input.rest().is_empty() {
             let service = self.heartbeats.renew_session(&mut self.connections[id], &self.settings.lease, now);
-            self.lease_checks.enforce(handle!(self, id), service);
+            if service != Service::Serve {
+                self.lease_checks.enforce(handle!(self, id), service);
+            }
         }
         let connection = &mut self.connections[id];
         // A connection that is about to wait for its turn would hold the buffer meanwhile.
@@ -192,39 +194,23 @@ impl Frontend {
         if !self.settings.auth.admits(&connection.auth) && self.refuse_unauthenticated(id, rest, now) {
             return Err(Halt::Wait);
         }
-        match frame {
-            Frame::Incomplete => Err(Halt::Wait),
+        let (head, body) = match frame {
+            Frame::Whole(head, body) => (head, body),
+            Frame::Incomplete => return Err(Halt::Wait),
             Frame::Invalid => {
                 self.close(id, ConnectionEnd::BadFrame);
-                Err(Halt::Wait)
+                return Err(Halt::Wait);
             }
-            Frame::Whole(head, body) => {
-                self.take_whole(id, head, body, state, now).map(|()| HEAD_BYTES + body.len())
+            Frame::Long(head, start) => {
+                let (state, connection) = (locked()?, &self.connections[id]);
+                match large_multi::admit_frame(connection, head.operation, head.frame_len(), &self.settings) {
+                    Ok(()) if start.len() < head.body_len => return Err(Halt::Wait),
+                    Ok(()) => (head, start),
+                    Err(why) => return self.take_head(id, head, start, why, state, now).map(|()| HEAD_BYTES),
+                }
             }
-            Frame::Long(head, start) => self.take_long(id, head, start, locked()?, now),
-        }
-    }
-
-    /// Handles a frame that exceeds `jute.maxbuffer`, or a long setWatches. `start` is the part of its body that has arrived.
-    #[cold]
-    fn take_long(
-        &mut self,
-        id: ConnId,
-        head: Head,
-        start: &[u8],
-        state: Drained<'_>,
-        now: MonoTime,
-    ) -> Result<usize, Halt> {
-        match large_multi::admit_frame(
-            &self.connections[id],
-            head.operation,
-            head.frame_len(),
-            &self.settings,
-        ) {
-            Ok(()) if start.len() < head.body_len => Err(Halt::Wait),
-            Ok(()) => self.take_whole(id, head, start, Some(state), now).map(|()| HEAD_BYTES + start.len()),
-            Err(why) => self.take_head(id, head, start, why, state, now).map(|()| HEAD_BYTES),
-        }
+        };
+        self.take_whole(id, head, body, state, now).map(|()| HEAD_BYTES + body.len())
     }
 
     #[inline]
@@ -266,6 +252,8 @@ impl Frontend {
     }
 
     /// Decides what becomes of the body of a request that is not received whole. If it is refused, the reason is `why`.
+    /// `start` is the part that has arrived.
+    #[cold]
     fn take_head(
         &mut self,
         id: ConnId,

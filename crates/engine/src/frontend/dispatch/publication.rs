@@ -332,15 +332,15 @@ impl Frontend {
         Reply { op, xid, zxid, received, bytes }: Reply,
         now: MonoTime,
     ) {
-        if self.connections[id].refusals.has_failed {
+        let connection = handle!(self, id);
+        if connection.refusals.has_failed {
             return self.close(id, ConnectionEnd::Throttled);
         }
         if Kind::of(op) == Kind::Read {
-            self.shares.charge_reply(handle!(self, id), op, bytes, now);
+            self.shares.charge_reply(connection, op, bytes, now);
         }
         self.stats.sent.add(1);
         self.path_sampler.answered(id, xid, bytes, now);
-        let connection = &mut self.connections[id];
         // The exception is a read that closes its own connection because there is no memory for one of its watches.
         debug_assert!(
             matches!(connection.end, None | Some(ConnectionEnd::Throttled)),
@@ -352,6 +352,6 @@ impl Frontend {
         if op != OpCode::CreateSession {
             self.stats.record_frame(bytes, now);
         }
-        handle!(self, id).flush();
+        connection.flush();
     }
 }

@@ -81,17 +81,13 @@ impl KeeperClient {
                 .is_some_and(|path| path == FEATURE_FLAGS);
     }
 
-    /// Observes a successful getData.
-    #[inline]
+    /// Observes a successful getData of a virtual znode.
     pub(in crate::frontend) fn observe_get_data(
         &mut self,
         path: &str,
         state: &State,
         detects_restarts: bool,
     ) {
-        if !path.starts_with(znodes::ROOT) {
-            return;
-        }
         if path == FEATURE_FLAGS || path == API_VERSION {
             self.is_recognised = true;
             self.introduction =

@@ -72,10 +72,12 @@ impl ConnectionMut<'_> {
         self.flow_control.update_queue(self.inner, change)
     }
 
+    #[inline]
     pub(in crate::frontend) fn pause(&mut self, why: Pause) {
         self.flow_control.pause(self.inner, why);
     }
 
+    #[inline]
     pub(in crate::frontend) fn make_runnable(&mut self) {
         self.flow_control.make_runnable(self.inner);
     }

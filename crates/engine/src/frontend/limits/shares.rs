@@ -63,7 +63,7 @@ impl Shares {
     }
 
     /// Like [`wait_for_turn`](Self::wait_for_turn), for a request that is still in the input.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn pause_for_turn(
         &mut self,
         connection: &mut ConnectionMut<'_>,
@@ -77,7 +77,7 @@ impl Shares {
     }
 
     /// Like [`pause_for_turn`](Self::pause_for_turn), for a ping, an authentication or a close. They wait only if they are large or many.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn pause_control(
         &mut self,
         connection: &mut ConnectionMut<'_>,
@@ -120,7 +120,7 @@ impl Shares {
 
 impl ConnectionMut<'_> {
     /// Moves the connection to the account of its address and a path, unless its current account covers the path.
-    #[inline]
+    #[inline(always)]
     pub(in crate::frontend) fn select_account(&mut self, path: &[u8]) {
         let Connection { holder, peer, .. } = self.inner;
         if !self.flow_control.accounts.covers(holder, path) {

@@ -369,15 +369,16 @@ impl ReadCursor {
                     return Ok(false);
                 }
                 Step::Names { top, next, recording } => {
-                    let start = part.writer.position();
-                    while let Some(child) = *next
+                    let (start, mut remaining) = (part.writer.position(), *next);
+                    while let Some(child) = remaining
                         && part.spend(1)
                     {
                         let name = view.name_bytes(child);
                         part.writer.length(Some(name.len()));
                         part.writer.bytes(name);
-                        *next = view.next_sibling(child);
+                        remaining = view.next_sibling(child);
                     }
+                    *next = remaining;
                     if let Some(position) = recording.take() {
                         *recording = part.lists.record(position, part.writer.since(start), next.is_none());
                     }

@@ -27,7 +27,7 @@ impl LeaseChecks {
     }
 
     /// Pauses or closes a connection that has input, unless it is served.
-    #[inline]
+    #[cold]
     pub(in crate::frontend) fn enforce(&mut self, connection: &mut ConnectionMut<'_>, service: Service) {
         match service {
             Service::Wait if connection.wants_read() => {

@@ -11,7 +11,7 @@ use ostler_wire::keeper::{
 use crate::frontend::FrontendSettings;
 
 /// The parent, which does not exist.
-pub(super) const ROOT: &str = "/keeper";
+const ROOT: &str = "/keeper";
 /// The API version for clients that predate the feature flags. It allows filtered lists and multiRead.
 const VERSION: &str = "2";
 
@@ -45,6 +45,7 @@ fn features(state: &State) -> impl Iterator<Item = Feature> {
 }
 
 /// Whether `path` is that of one of these znodes.
+#[inline]
 pub(in crate::frontend) fn is_virtual(path: &str) -> bool {
     matches!(path, FEATURE_FLAGS | API_VERSION | MAX_REQUEST_SIZE | AVAILABILITY_ZONE)
 }

@@ -60,7 +60,6 @@ def large_multis(query: Query) -> None:
     query("create table d.m (k UInt64, v String) engine=KeeperMap('/m') primary key k")
     query("insert into d.m select number, repeat('x', 100) from numbers(30000)")
     query("insert into d.m select number, repeat('x', 500000) from numbers(30000, 33)")
-    session = query("select client_id from system.zookeeper_connection")
     for rows, size in ((34, 500_000), (2, 1_048_576)):
         try:
             query(f"insert into d.m select number, repeat('xx', {size // 2}) from numbers(40000, {rows})")
@@ -69,7 +68,6 @@ def large_multis(query: Query) -> None:
                 raise
         else:
             raise AssertionError(f"{rows} values of {size} bytes were accepted")
-    expect(query("select client_id from system.zookeeper_connection"), session)
     expect(query("select count() from d.m"), "30033")
     query("drop table d.m sync")
 
@@ -176,6 +174,9 @@ def run_case(name: str, work: Path) -> str:
         if process.returncode != 0:
             return reason(Path(directory))
         log = Path(directory, "log").read_text(errors="replace")
+    sessions = log.count("Connected to ZooKeeper at")
+    if name.startswith("large_multis") and sessions != 1:
+        return f"ClickHouse has had {sessions} sessions"
     features = len(set(re.findall(r"feature flag (\w+): enabled", log)))
     if features < ALL_FEATURES - 1:
         # Without extendedTypesEnabled there is no CREATE_TTL.

@@ -54,9 +54,9 @@ fn they_are_refused_with_the_cause_if_any_member_may_not_take_them() {
     ] {
         let mut ensemble = Ensemble::new(3);
         ensemble.form_with(&[1, 2, 3], |id| if id == 3 { of_third } else { own });
-        block_on(async {
-            assert!(!mutate(&ensemble.client(1).await, "/refused").await, "{cause}");
-        });
-        ensemble.wait_for_log(1, cause);
+        // Since all serve, this one has a link to server 3.
+        let through = if ensemble.wait_until_all_serve() == 2 { 2 } else { 1 };
+        assert!(!block_on(async { mutate(&ensemble.client(through).await, "/refused").await }), "{cause}");
+        ensemble.wait_for_log(through, cause);
     }
 }

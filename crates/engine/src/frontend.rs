@@ -126,7 +126,7 @@ pub struct FrontendSettings {
     pub migration: Arc<Migration>,
     /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
     pub takes_trace_mask: bool,
-    /// The availability zone of this server, for ClickHouse Keeper clients that prefer nearby servers.
+    /// The availability zone of this server, for proxies and ClickHouse Keeper clients that prefer their own.
     pub availability_zone: Option<Box<str>>,
     /// Whether a ClickHouse server that starts ends its previous sessions (`ostler.detectClickHouseRestarts`).
     pub detects_clickhouse_restarts: bool,

@@ -53,6 +53,7 @@ mod request;
 mod response;
 mod set_watches;
 pub mod xid_report;
+pub mod zone;
 
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::WatchEvent;

@@ -297,10 +297,10 @@ impl Status {
     pub fn decode_with_details(payload: &[u8]) -> Result<(Status, Option<StatusDetails>)> {
         let reader =
             &mut after_magic(payload).ok_or(DecodeError::UnknownValue { field: "magic", value: 0 })?;
-        Ok((Status::read(reader)?, StatusDetails::read(reader.rest())))
+        Ok((Status::read(reader)?, StatusDetails::split(reader.rest()).map(|(details, _)| details)))
     }
 
-    fn read(reader: &mut Reader<'_>) -> Result<Status> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Status> {
         Ok(Status {
             ensemble: reader.long()?.cast_unsigned(),
             server: read_server(reader)?,
@@ -355,9 +355,10 @@ impl StatusDetails {
         });
     }
 
-    fn read(bytes: &[u8]) -> Option<StatusDetails> {
+    /// Also returns the bytes that follow. The [zone](crate::zone) starts there, so the details can get no further field.
+    pub(crate) fn split(bytes: &[u8]) -> Option<(StatusDetails, &[u8])> {
         let reader = &mut after_magic(bytes)?;
-        Some(StatusDetails {
+        let details = StatusDetails {
             voters: reader.byte().ok()?,
             is_voter: reader.boolean().ok()?,
             spare_connections: reader.int().ok()?.try_into().ok(),
@@ -365,7 +366,8 @@ impl StatusDetails {
             link_delay_ms: reader.int().ok()?.cast_unsigned(),
             takes_host_reports: reader.boolean().unwrap_or(false),
             takes_xid_reports: reader.boolean().unwrap_or(false),
-        })
+        };
+        Some((details, reader.rest()))
     }
 }
 

@@ -301,6 +301,10 @@ impl Proxies {
         let start = connection.output.bytes().len();
         status.encode(connection.output.bytes());
         details.append_to(connection.output.bytes(), start);
+        // Unlike the members, the zone names no host. A proxy has no credentials, so it is sent even if clients must authenticate.
+        if let Some(zone) = &settings.availability_zone {
+            ostler_wire::zone::append_to(zone, connection.output.bytes(), start);
+        }
     }
 
     /// Applies a proxy's extension of the ConnectRequest for `session`. Fails if this server cannot continue that session.

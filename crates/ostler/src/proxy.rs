@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use ostler_cli::access::{AccessArgs, ConnectString};
 use ostler_proxy::machine::{Name, RelayOptions};
-use ostler_proxy::{Proxy, ReloadRequest, Settings, StartError, TRIAL_OPTION};
+use ostler_proxy::{MAX_ZONE_BYTES, Proxy, ReloadRequest, Settings, StartError, TRIAL_OPTION};
 use ostler_server::config::ListenAddress;
 use ostler_server::{logging, service_manager};
 use ostler_values::size;
@@ -20,6 +20,8 @@ const EXAMPLES: &str = "\
 Examples:
   ostler proxy zk1:2181,zk2:2181,zk3:2181
       then use 127.0.0.1:2181 as the application's connection string
+  ostler proxy --zone eu-west-1a zk1,zk2,zk3
+      prefer the servers of this availability zone
   ostler proxy --listen 127.0.0.1:2182 --http '*:7001' zk1,zk2,zk3
       another port, with /livez, /readyz and /metrics
   ostler proxy --client-configuration client.properties zk1:2281,zk2:2281
@@ -48,10 +50,16 @@ pub(crate) struct ProxyArgs {
     /// Serve /livez, /readyz and /metrics at this address.
     #[arg(long, value_name = "ADDRESS", env = "OSTLER_PROXY_HTTP", value_parser = listen_address)]
     http: Option<ListenAddress>,
+    /// Prefer the servers whose ostler.availabilityZone is this.
+    ///
+    /// Sessions use other zones while these servers are down, degraded or full, and then return without a disconnect. An empty name
+    /// sets no zone.
+    #[arg(long, value_name = "ZONE", env = "OSTLER_PROXY_ZONE", value_parser = zone)]
+    zone: Option<String>,
     /// Use only the listed servers, and not the ensemble's other members.
     #[arg(long)]
     no_discovery: bool,
-    /// Do not move sessions from servers that are degraded or remote, or have more than others.
+    /// Do not move sessions from servers that are degraded, remote or in another zone, or have more than others.
     #[arg(long)]
     no_rebalance: bool,
     /// Show the servers' client addresses to clients that watch /zookeeper/config.
@@ -102,6 +110,15 @@ fn servers(text: &str) -> Result<Servers, String> {
     Ok(Servers(
         parsed.servers.into_iter().map(|server| Name { host: server.host, port: server.port }).collect(),
     ))
+}
+
+fn zone(text: &str) -> Result<String, String> {
+    // As in zoo.cfg.
+    let name = text.trim();
+    if name.len() > MAX_ZONE_BYTES || name.contains(char::is_control) {
+        return Err(format!("expected a name of at most {MAX_ZONE_BYTES} bytes, without control characters"));
+    }
+    Ok(name.to_owned())
 }
 
 fn memory(text: &str) -> Result<usize, &'static str> {
@@ -188,6 +205,11 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
             "the SASL login in --client-configuration is not used: clients log in themselves, through the proxy"
         );
     }
+    // Before release 1.35, Kubernetes gives a pod an empty zone.
+    let zone = args.zone.clone().filter(|zone| !zone.is_empty());
+    if zone != args.zone {
+        tracing::info!("the proxy's zone is empty, so the nearest servers are used");
+    }
     // The proxy holds its clients' passwords.
     ostler_server::forbid_core_dumps();
     let servers = args.connect.as_ref().map_or(&[][..], |servers| &servers.0);
@@ -195,6 +217,7 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         listen: args.listen.clone(),
         servers: servers.to_vec(),
         follows_members: !args.no_discovery,
+        zone: zone.clone(),
         rebalances: !args.no_rebalance,
         tls: access.tls_settings().cloned(),
         http: args.http.clone(),
@@ -224,20 +247,22 @@ fn serve(args: &ProxyArgs) -> Result<(), StartError> {
         ostler_server::stop_when_input_ends();
     }
     if !proxy.is_reloaded() {
-        print_banner(&proxy, servers);
+        print_banner(&proxy, servers, zone.as_deref());
     }
     Ok(proxy.run()?)
 }
 
-fn print_banner(proxy: &Proxy, servers: &[Name]) {
+fn print_banner(proxy: &Proxy, servers: &[Name], zone: Option<&str>) {
     let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
+    let zone = zone.map(|zone| format!("  zone:     {zone}\n"));
     let http = proxy.http_address().map(|address| format!("  metrics:  http://{address}/metrics\n"));
     // The proxy also works if its standard output is closed.
     let _ = write!(
         std::io::stdout(),
-        "Ostler proxy is listening on {}\n  servers:  {}\n{}  stop:     Ctrl-C or SIGTERM\n",
+        "Ostler proxy is listening on {}\n  servers:  {}\n{}{}  stop:     Ctrl-C or SIGTERM\n",
         proxy.address(),
         servers.join(","),
+        zone.unwrap_or_default(),
         http.unwrap_or_default()
     );
 }

@@ -9,4 +9,5 @@ mod net;
 mod settings;
 
 pub use net::{Proxy, ReloadRequest, RequestError, StartError, Stopper, TRIAL_OPTION, hold_signals};
+pub use ostler_wire::zone::MAX_BYTES as MAX_ZONE_BYTES;
 pub use settings::Settings;

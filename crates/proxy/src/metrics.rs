@@ -20,6 +20,7 @@ pub(crate) struct Metrics {
     pub(crate) memory: IntGauge,
     pub(crate) servers: IntGaugeVec,
     pub(crate) avoided_servers: IntGaugeVec,
+    pub(crate) zone_connections: IntGaugeVec,
     pub(crate) moves: IntCounterVec,
     pub(crate) pauses: Histogram,
     pub(crate) replayed: IntCounterVec,
@@ -62,6 +63,13 @@ impl Metrics {
                 IntGaugeVec::new(
                     Opts::new("avoided_servers", "Serving addresses to which others are preferred."),
                     &["reason"],
+                ),
+            ),
+            zone_connections: add(
+                &registry,
+                IntGaugeVec::new(
+                    Opts::new("zone_connections", "Connections of clients to the servers of each zone."),
+                    &["zone"],
                 ),
             ),
             moves: counters(

@@ -11,7 +11,9 @@ pub struct Settings {
     pub servers: Vec<Name>,
     /// Whether other members of the servers' ensemble are used too.
     pub follows_members: bool,
-    /// Whether sessions move from servers that are degraded or remote, or have more than their share.
+    /// The availability zone whose servers are preferred.
+    pub zone: Option<String>,
+    /// Whether sessions move from servers that are degraded, remote or in another zone, or have more than their share.
     pub rebalances: bool,
     /// TLS towards the servers.
     pub tls: Option<TlsSettings>,

@@ -186,8 +186,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.availabilityZone",
         "(none)",
         "text",
-        "Sets this server's availability zone. ClickHouse can prefer servers in its own zone, and `ostler status` \
-         warns if the quorum depends on one [zone](../manual/zones.md).",
+        "Sets this server's availability zone. The proxy and ClickHouse can prefer servers in their own zone, and \
+         `ostler status` warns if the quorum depends on one [zone](../manual/zones.md).",
     ),
     honoured(
         "ostler.detectClickHouseRestarts",

@@ -9,6 +9,7 @@ mod lost_replies;
 mod outages;
 mod placement;
 mod reloads;
+mod zones;
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -25,5 +25,5 @@ mod watches;
 
 pub use close_reason::CloseReason;
 pub use relay::{Event, Relay, RelayOptions};
-pub use servers::{Health, MonitorAction, MonitorEnd, Name, Purpose, Server, ServerKey, Servers};
+pub use servers::{Health, MonitorAction, MonitorEnd, Name, Purpose, Server, ServerKey, Servers, ZoneSearch};
 pub(crate) use servers::{StatusScan, scan_status};

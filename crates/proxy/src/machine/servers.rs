@@ -7,6 +7,7 @@ mod ensemble;
 mod nearness;
 mod reload;
 mod round_trips;
+mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,6 +21,7 @@ use ostler_wire::proxy::{MemberAddress, MoveReason, Status, StatusDetails};
 pub use choice::Purpose;
 use nearness::Nearness;
 use round_trips::RoundTrips;
+pub use zone::ZoneSearch;
 
 /// Intervals between polls: of a server with sessions of this proxy or while another has failed, and otherwise.
 const POLL: (Millis, Millis) = (Millis(200), Millis(2_000));
@@ -126,6 +128,11 @@ pub struct Server {
     /// The last status. It stays while the server is down.
     pub status: Option<Status>,
     details: Option<StatusDetails>,
+    #[serde(default)]
+    zone: Option<String>,
+    /// Whether `zone` is the proxy's.
+    #[serde(skip)]
+    is_in_zone: bool,
     /// The time at which the server last became degraded, or ceased to be.
     degraded_changed: Option<MonoTime>,
     round_trips: RoundTrips,
@@ -203,6 +210,9 @@ impl Server {
 pub struct Servers {
     seeds: Vec<Name>,
     follows_members: bool,
+    /// The proxy's own zone.
+    #[serde(skip)]
+    zone: Option<String>,
     /// The addresses of the ensemble's members, from the newest status of a serving one.
     members: Vec<(ServerId, Name)>,
     servers: BTreeMap<ServerKey, Server>,
@@ -221,15 +231,20 @@ pub struct Servers {
 /// The input of a monitor.
 pub(crate) enum StatusScan {
     Partial,
-    Whole(Status, Option<StatusDetails>),
+    /// With the zone, which is safe to print.
+    Whole(Status, Option<StatusDetails>, Option<String>),
     Invalid,
 }
 
 pub(crate) fn scan_status(input: &[u8]) -> StatusScan {
     match frame::scan(input, MAX_STATUS_BYTES) {
         frame::Scan::NeedMore(_) => StatusScan::Partial,
-        frame::Scan::Frame(payload) => Status::decode_with_details(&input[payload])
-            .map_or(StatusScan::Invalid, |(status, details)| StatusScan::Whole(status, details)),
+        frame::Scan::Frame(payload) => {
+            let payload = &input[payload];
+            let zone = ostler_wire::zone::find(payload).map(|zone| zone.replace(char::is_control, "?"));
+            Status::decode_with_details(payload)
+                .map_or(StatusScan::Invalid, |(status, details)| StatusScan::Whole(status, details, zone))
+        }
         frame::Scan::Negative(_) | frame::Scan::TooLong { .. } => StatusScan::Invalid,
     }
 }
@@ -240,6 +255,7 @@ impl Servers {
         Servers {
             seeds,
             follows_members,
+            zone: None,
             members: Vec::new(),
             servers: BTreeMap::new(),
             removed: Vec::new(),
@@ -320,6 +336,8 @@ impl Servers {
                     health: Health::Unknown,
                     status: None,
                     details: None,
+                    zone: None,
+                    is_in_zone: false,
                     degraded_changed: None,
                     round_trips: RoundTrips::default(),
                     nearness: Nearness::Near,
@@ -403,9 +421,9 @@ impl Servers {
     pub fn monitor_received(&mut self, key: ServerKey, bytes: &[u8], now: MonoTime) -> bool {
         let Some(server) = self.servers.get_mut(&key) else { return false };
         server.input.extend_from_slice(bytes);
-        let (status, details) = match scan_status(&server.input) {
+        let (status, details, zone) = match scan_status(&server.input) {
             StatusScan::Partial => return true,
-            StatusScan::Whole(status, details) => (status, details),
+            StatusScan::Whole(status, details, zone) => (status, details, zone),
             StatusScan::Invalid => return false,
         };
         let details = details.map(|details| self.weigh_link_delay(key, details));
@@ -419,7 +437,7 @@ impl Servers {
         if server.asked.is_some() {
             server.round_trips.record(now.since(server.sent), now);
         }
-        (server.status, server.answered, server.input) = (Some(status), now, Vec::new());
+        (server.status, server.zone, server.answered, server.input) = (Some(status), zone, now, Vec::new());
         (server.asked, server.has_answered, server.failures, server.assigned) = (None, true, 0, 0);
         self.elect_ensemble(now);
         for (&other, server) in &mut self.servers {
@@ -433,6 +451,7 @@ impl Servers {
             }
         }
         self.learn_members(key);
+        self.match_zones();
         self.update_nearness();
         true
     }

@@ -27,6 +27,7 @@ use super::monitors::Monitors;
 use super::owner::Owners;
 use super::reload::Reloads;
 use super::socket::Socket;
+use super::zones::ZoneReport;
 use crate::Settings;
 use crate::machine::{CloseReason, Health, ServerKey, Servers};
 use crate::metrics::Metrics;
@@ -139,6 +140,7 @@ pub(super) struct EventLoop {
     ready: VecDeque<usize>,
     memory: Memory,
     monitors: Monitors,
+    zones: ZoneReport,
     lookups: Lookups,
     /// The earliest deadline of any client, or earlier.
     next_timer: MonoTime,
@@ -159,7 +161,9 @@ impl EventLoop {
         for listener in &mut listeners {
             poll.registry().register(listener, Source::Listener.token(), Interest::READABLE)?;
         }
-        let servers = Servers::new(settings.servers.clone(), settings.follows_members, random::random_id());
+        let mut servers =
+            Servers::new(settings.servers.clone(), settings.follows_members, random::random_id());
+        servers.set_zone(settings.zone.clone());
         let memory = Memory::new(settings.max_memory);
         let (registry, scratch) = (poll.registry().try_clone()?, vec![0; READ_BYTES].into());
         Ok(EventLoop {
@@ -185,6 +189,7 @@ impl EventLoop {
             ready: VecDeque::new(),
             memory,
             monitors: Monitors::default(),
+            zones: ZoneReport::default(),
             lookups,
             next_timer: MonoTime::MAX,
             next_unanswered: MonoTime::MAX,
@@ -329,6 +334,10 @@ impl EventLoop {
             && !cx.servers.is_measuring()
             && cx.servers.iter().all(|(_, server)| server.health != Health::Unknown);
         self.starting_until.take_if(|until| is_known || now >= *until);
+        if is_known {
+            self.zones.log(cx);
+        }
+        self.zones.count(cx);
         let is_ready = cx.servers.is_ready() && !cx.is_stopping && self.starting_until.is_none();
         cx.metrics.is_ready.store(is_ready, Ordering::Relaxed);
         cx.metrics.alive_at.store(now.get(), Ordering::Relaxed);

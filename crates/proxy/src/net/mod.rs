@@ -11,6 +11,7 @@ mod owner;
 mod port;
 mod reload;
 mod socket;
+mod zones;
 
 use std::io;
 use std::net::SocketAddr;

@@ -158,7 +158,9 @@ fn log_health(server: &Server, error: Option<&io::Error>) {
     let (name, address, id) = (&server.name, server.address, server.id().map(|id| id.get()));
     match server.health {
         Health::Unknown => {}
-        Health::Serving => tracing::info!(server = %name, %address, id, "the server is serving"),
+        Health::Serving => {
+            tracing::info!(server = %name, %address, id, zone = server.zone(), "the server is serving")
+        }
         Health::NotServing => {
             tracing::info!(server = %name, %address, id, "the server has no contact with a quorum")
         }

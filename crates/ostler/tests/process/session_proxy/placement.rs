@@ -40,7 +40,7 @@ fn mark_degraded(frame: &mut Vec<u8>) {
 }
 
 /// Sends requests, because only active sessions move, until server `id` has all of them.
-async fn work_until_on(id: u8, clients: &[Client], ensemble: &Ensemble) {
+pub(super) async fn work_until_on(id: u8, clients: &[Client], ensemble: &Ensemble) {
     until(&format!("all sessions on server {id}"), async || {
         for client in clients {
             client.exists("/", false).await.unwrap();

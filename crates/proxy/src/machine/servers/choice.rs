@@ -14,7 +14,7 @@ const SETTLING: Millis = Millis(3_000);
 const TOLERANCE_PERCENT: u64 = 10;
 /// Sessions return to a server only this long after it was degraded, because it may have recovered only for lack of them.
 const RECOVERY: Millis = Millis(30_000);
-/// A degraded or remote server loses half of its sessions in each round, and all once it has at most this many.
+/// A server that is degraded, remote or in another zone loses half of its sessions in each round, and all once it has at most this many.
 const FEW_SESSIONS: u64 = 16;
 /// Sessions are not rebalanced for this long after a request was slow, because a move would wait as long.
 const SLOW_PAUSE: Millis = Millis(30_000);
@@ -30,6 +30,15 @@ pub enum Purpose {
     Escape,
     /// A session that leaves a working server.
     Rebalance,
+}
+
+/// The part of a server's rank that depends on the proxy's zone, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ZoneRank {
+    Inside,
+    Outside,
+    /// It is inside, but has not answered a poll that others have. The servers of a zone tend to fail together.
+    Overdue,
 }
 
 impl Server {
@@ -77,14 +86,19 @@ impl Server {
         } else {
             let has_recovered =
                 self.degraded_changed.is_none_or(|since| self.answered.since(since) >= RECOVERY);
-            self.nearness == Nearness::Near && self.has_room() && has_recovered
+            let is_well_placed = if self.is_in_zone == source.is_in_zone {
+                self.nearness == Nearness::Near
+            } else {
+                self.is_in_zone
+            };
+            is_well_placed && self.has_room() && has_recovered
         };
         self.is_settled() && !self.is_degraded() && is_better
     }
 }
 
 impl Servers {
-    /// Chooses an address that is not in `tried`: the healthiest and nearest, and among those at random with a bias towards low load.
+    /// Chooses an address that is not in `tried`: by health, zone and distance, and then at random with a bias towards low load.
     /// For [`Purpose::Rebalance`], `tried` is the session's current address. [`release`](Self::release) must follow.
     pub fn acquire(&mut self, tried: &[ServerKey], purpose: Purpose) -> Option<ServerKey> {
         let worst = match purpose {
@@ -106,8 +120,16 @@ impl Servers {
             Purpose::Resume | Purpose::Rebalance => false,
         };
         let is_near = |server: &Server| server.nearness == Nearness::Near;
+        let has_failure = matches!(purpose, Purpose::Resume | Purpose::Escape);
+        let last_answer = self.serving().map(|server| server.answered).max().filter(|_| has_failure);
+        let zone_rank = |server: &Server| match server.asked.zip(last_answer) {
+            _ if !server.is_in_zone => ZoneRank::Outside,
+            Some((asked, answered)) if answered >= asked + CONFIRMATION => ZoneRank::Overdue,
+            _ => ZoneRank::Inside,
+        };
         let rank = |server: &Server| {
-            (server.health, is_hindered(server), server.is_degraded(), !server.has_room(), !is_near(server))
+            let fitness = (server.health, is_hindered(server), server.is_degraded(), !server.has_room());
+            (fitness, zone_rank(server), !is_near(server))
         };
         let mut candidates: Vec<_> =
             self.iter().filter(|(key, server)| !tried.contains(key) && is_usable(server)).collect();
@@ -148,7 +170,8 @@ impl Servers {
     }
 
     /// Decides whether one session should leave `server`. Each does so with the probability that removes the server's surplus, so
-    /// that proxies need not know of each other. A degraded or remote server loses all its sessions, over several rounds.
+    /// that proxies need not know of each other. A server that is degraded, remote or in another zone loses all its sessions, over
+    /// several rounds.
     pub fn should_rebalance(&mut self, server: ServerId, now: MonoTime) -> bool {
         let Some((leaving, of)) = self.surplus(server, now) else { return false };
         self.random.u64(..of) < leaving
@@ -170,10 +193,11 @@ impl Servers {
             return None;
         }
         let targets =
-            self.serving().filter(|server| server.id() != Some(id) && server.takes_sessions_of(own));
-        let loads: BTreeMap<_, _> = targets.map(|server| (server.id(), server.load())).collect();
+            || self.serving().filter(|server| server.id() != Some(id) && server.takes_sessions_of(own));
+        let loads: BTreeMap<_, _> = targets().map(|server| (server.id(), server.load())).collect();
         let (&least, load) = (loads.values().min()?, own.load());
-        if own.is_degraded() || own.is_remote() {
+        let may_return = !own.is_in_zone && targets().any(|server| server.is_in_zone);
+        if own.is_degraded() || own.is_remote() || may_return {
             return Some((1, if load <= FEW_SESSIONS { 1 } else { 2 }));
         }
         let (scaled, total) = (load * (loads.len() as u64 + 1), load + loads.values().sum::<u64>());

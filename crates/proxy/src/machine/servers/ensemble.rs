@@ -11,7 +11,7 @@ use super::{Health, Server, Servers};
 const ABSENCE: Millis = Millis(30_000);
 
 impl Server {
-    fn ensemble(&self) -> Option<u64> {
+    pub(super) fn ensemble(&self) -> Option<u64> {
         self.status.as_ref().map(|status| status.ensemble)
     }
 

@@ -25,7 +25,7 @@ pub(super) fn is_clearly_longer(time: Millis, other: Millis) -> bool {
 }
 
 impl Server {
-    /// Whether another server is clearly nearer.
+    /// Whether another server is clearly nearer, and both are inside the proxy's zone or both outside.
     pub fn is_remote(&self) -> bool {
         self.health == Health::Serving && self.nearness == Nearness::Remote
     }
@@ -64,37 +64,45 @@ impl Servers {
         details
     }
 
-    /// Compares each server with the nearest one that sessions can use.
-    ///
-    /// A server becomes remote if its best time is clearly longer than the other's typical one, which load on the proxy or on all
-    /// servers cannot cause. It becomes near again at three quarters of that limit or less, so that no distance is on the edge.
+    /// The zone outranks the distance, so its servers are compared among themselves, and so are the others.
     pub(super) fn update_nearness(&mut self) {
-        let are_all_degraded = self.serving().all(Server::is_degraded);
-        let usable = |server: &Server| {
-            let is_usable = server.health == Health::Serving && (are_all_degraded || !server.is_degraded());
-            server.round_trips.estimate().filter(|_| is_usable)
-        };
-        let best = self.servers.values().filter_map(usable).reduce(|one, other| Estimate {
-            shortest: one.shortest.min(other.shortest),
-            typical: one.typical.min(other.typical),
-        });
-        let Some(best) = best else { return };
-        for server in self.servers.values_mut() {
-            let Some(own) = server.round_trips.estimate() else { continue };
-            let is_remote = match server.nearness {
-                Nearness::Remote => is_clearly_longer(own.shortest * 4 / 3, best.shortest),
-                Nearness::Near | Nearness::Busy => {
-                    is_clearly_longer(own.shortest, best.typical.max(best.shortest))
-                }
-            };
-            server.nearness = if is_remote { Nearness::Remote } else { Nearness::Near };
+        for is_in_zone in [true, false] {
+            compare(self.servers.values_mut().filter(|server| server.is_in_zone == is_in_zone).collect());
         }
-        let remote = self.servers.values().filter(|server| server.is_remote()).filter_map(usable);
-        let Some(alternative) = remote.map(|estimate| estimate.typical).min() else { return };
-        for server in self.servers.values_mut().filter(|server| server.nearness == Nearness::Near) {
-            if server.round_trips.estimate().is_some_and(|own| own.typical > alternative) {
-                server.nearness = Nearness::Busy;
+    }
+}
+
+/// Compares each server with the nearest one that sessions can use.
+///
+/// A server becomes remote if its best time is clearly longer than the other's typical one, which load on the proxy or on all
+/// servers cannot cause. It becomes near again at three quarters of that limit or less, so that no distance is on the edge.
+fn compare(mut servers: Vec<&mut Server>) {
+    let are_all_degraded =
+        servers.iter().all(|server| server.health != Health::Serving || server.is_degraded());
+    let usable = |server: &Server| {
+        let is_usable = server.health == Health::Serving && (are_all_degraded || !server.is_degraded());
+        server.round_trips.estimate().filter(|_| is_usable)
+    };
+    let best = servers.iter().filter_map(|server| usable(server)).reduce(|one, other| Estimate {
+        shortest: one.shortest.min(other.shortest),
+        typical: one.typical.min(other.typical),
+    });
+    let Some(best) = best else { return };
+    for server in &mut servers {
+        let Some(own) = server.round_trips.estimate() else { continue };
+        let is_remote = match server.nearness {
+            Nearness::Remote => is_clearly_longer(own.shortest * 4 / 3, best.shortest),
+            Nearness::Near | Nearness::Busy => {
+                is_clearly_longer(own.shortest, best.typical.max(best.shortest))
             }
+        };
+        server.nearness = if is_remote { Nearness::Remote } else { Nearness::Near };
+    }
+    let remote = servers.iter().filter(|server| server.is_remote()).filter_map(|server| usable(server));
+    let Some(alternative) = remote.map(|estimate| estimate.typical).min() else { return };
+    for server in servers.into_iter().filter(|server| server.nearness == Nearness::Near) {
+        if server.round_trips.estimate().is_some_and(|own| own.typical > alternative) {
+            server.nearness = Nearness::Busy;
         }
     }
 }

@@ -14,6 +14,7 @@ impl Servers {
     pub fn continue_from(&mut self, earlier: Servers) {
         let own = std::mem::replace(self, earlier);
         (self.seeds, self.follows_members, self.random) = (own.seeds, own.follows_members, own.random);
+        self.set_zone(own.zone);
         if !self.follows_members {
             self.members.clear();
         }

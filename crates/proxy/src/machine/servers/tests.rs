@@ -1,4 +1,5 @@
 mod placement;
+mod zones;
 
 use super::*;
 
@@ -33,6 +34,7 @@ struct World {
     /// The time that a server takes for a status, in milliseconds. The default is 0.
     delays: BTreeMap<u8, u64>,
     details: BTreeMap<u8, StatusDetails>,
+    zones: BTreeMap<u8, String>,
     now: MonoTime,
 }
 
@@ -45,6 +47,7 @@ impl World {
             ends: BTreeMap::new(),
             delays: BTreeMap::new(),
             details: BTreeMap::new(),
+            zones: BTreeMap::new(),
             now: START,
         }
     }
@@ -69,6 +72,9 @@ impl World {
                     status.encode(&mut bytes);
                     if let Some(details) = self.details.get(&number) {
                         details.append_to(&mut bytes, 0);
+                    }
+                    if let Some(zone) = self.zones.get(&number) {
+                        ostler_wire::zone::append_to(zone, &mut bytes, 0);
                     }
                     assert!(bytes.chunks(5).all(|part| self.servers.monitor_received(key, part, now)));
                 }

@@ -123,7 +123,7 @@ impl Request {
             }
             match scan_status(&self.input) {
                 StatusScan::Partial => {}
-                StatusScan::Whole(status, _) => return Ok(Some(status)),
+                StatusScan::Whole(status, ..) => return Ok(Some(status)),
                 StatusScan::Invalid => return Err(no_status()),
             }
         }

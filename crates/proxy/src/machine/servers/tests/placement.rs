@@ -3,15 +3,15 @@
 use super::*;
 
 /// Three servers, and the sessions of one proxy.
-struct Site {
-    world: World,
-    sessions: Vec<ServerKey>,
+pub(super) struct Site {
+    pub(super) world: World,
+    pub(super) sessions: Vec<ServerKey>,
     /// `maxClientCnxns`.
-    limit: Option<u32>,
+    pub(super) limit: Option<u32>,
 }
 
 impl Site {
-    fn new(delays: [u64; 3]) -> Site {
+    pub(super) fn new(delays: [u64; 3]) -> Site {
         let mut site = Site { world: World::new(&[1, 2, 3]), sessions: Vec::new(), limit: None };
         site.world.details = (1..=3).map(|number| (number, StatusDetails::default())).collect();
         site.set_delays(delays);
@@ -23,11 +23,11 @@ impl Site {
         self.world.delays = (1..).zip(delays).collect();
     }
 
-    fn set_degraded(&mut self, number: u8, is_degraded: bool) {
+    pub(super) fn set_degraded(&mut self, number: u8, is_degraded: bool) {
         self.world.details.get_mut(&number).unwrap().is_degraded = is_degraded;
     }
 
-    fn counts(&self) -> [u32; 3] {
+    pub(super) fn counts(&self) -> [u32; 3] {
         let mut counts = [0; 3];
         for &key in &self.sessions {
             counts[usize::from(self.world.number(key).unwrap()) - 1] += 1;
@@ -35,7 +35,7 @@ impl Site {
         counts
     }
 
-    fn run(&mut self, ms: u64) {
+    pub(super) fn run(&mut self, ms: u64) {
         for (number, count) in (1..).zip(self.counts()) {
             self.world.status(number).sessions = count;
             let spare = self.limit.map(|limit| limit.saturating_sub(count));
@@ -44,14 +44,14 @@ impl Site {
         self.world.run(ms);
     }
 
-    fn add(&mut self, count: usize, purpose: Purpose) {
+    pub(super) fn add(&mut self, count: usize, purpose: Purpose) {
         for _ in 0..count {
             self.sessions.push(self.world.servers.acquire(&[], purpose).unwrap());
         }
     }
 
     /// Lets each session consider a move every 3 s, and returns the number of moves.
-    fn rounds(&mut self, count: usize) -> usize {
+    pub(super) fn rounds(&mut self, count: usize) -> usize {
         let mut moves = 0;
         for _ in 0..count {
             self.run(3_000);
@@ -73,7 +73,7 @@ impl Site {
     }
 
     /// Adds 300 sessions, and waits until they have spread out.
-    fn filled(mut self) -> Site {
+    pub(super) fn filled(mut self) -> Site {
         self.add(300, Purpose::Connect);
         self.rounds(10);
         self

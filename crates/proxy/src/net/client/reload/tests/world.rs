@@ -273,6 +273,7 @@ fn event_loop(listeners: &[TcpListener], has_tls: bool, metrics: &Arc<Metrics>) 
         listen: ListenAddress::parse("127.0.0.1:0").unwrap(),
         servers: listeners.iter().map(name).collect(),
         follows_members: false,
+        zone: None,
         rebalances: true,
         tls: None,
         http: None,

@@ -16,7 +16,13 @@ spec:
         - name: ostler-proxy
           restartPolicy: Always
           image: "ostler:0.7.0"
-          args: [proxy, --http, "*:7001", --max-memory, "64", "ostler-headless:2181"]
+          args: [proxy, --zone, "$(POD_ZONE)", --http, "*:7001", --max-memory, "64", "ostler-headless:2181"]
+          env:
+            # Kubernetes 1.35 and later copy this label from the node. Without it the variable is empty, and the proxy has no zone.
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - {name: proxy-http, containerPort: 7001}
           startupProbe:

@@ -26,6 +26,8 @@ SOURCE = Path(__file__).resolve().parent.parent / "fairness.d" / "replay.c"
 # For a reply during set-up, and for a generator's sessions.
 LIMIT_S = 60
 NUMBERS = itertools.count()
+# Of a new session with a timeout of 30 s.
+HANDSHAKE = floods.encode(floods.encode(0, 0, 0, 30_000, 0, 0, bytes(16)) + b"\0")
 PING_XID = -2
 THROTTLED = floods.encode(-127)
 
@@ -43,12 +45,11 @@ def _generator() -> Path:
 
 def call(port: int, requests: Iterable[floods.Request]) -> list[float]:
     """Sends requests one at a time in a new session. Returns the milliseconds that the handshake and each of them took."""
-    handshake = floods.encode(floods.encode(0, 0, 0, 30_000, 0, 0, bytes(16)) + b"\0")
     times = []
     with socket.create_connection(("127.0.0.1", port), LIMIT_S) as connection, connection.makefile("rb") as replies:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for request in itertools.chain([None], requests, [(floods.CLOSE, b"")]):
-            frame = floods.frames([request]) if request else handshake
+            frame = floods.frames([request]) if request else HANDSHAKE
             begun = time.perf_counter()
             connection.sendall(frame)
             # Release 0.5.0 sends unsolicited ping replies during a long command.

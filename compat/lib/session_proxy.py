@@ -6,6 +6,7 @@ import http.client
 import re
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import servers
@@ -15,8 +16,9 @@ import toolchain
 class SessionProxy:
     """One process on free loopback ports, which it keeps across restarts."""
 
-    def __init__(self, upstream: str, log_file: Path) -> None:
+    def __init__(self, upstream: str, log_file: Path, options: Sequence[str] = ()) -> None:
         self.upstream = upstream
+        self.options = options
         self.log_file = log_file
         self.port, self.http_port = servers.free_ports(2)
         self.address = f"127.0.0.1:{self.port}"
@@ -37,7 +39,7 @@ class SessionProxy:
 
     def start(self) -> None:
         """Starts the process and returns once it has reached a server."""
-        options = ["--listen", self.address, "--http", f"127.0.0.1:{self.http_port}", "--stop-on-eof"]
+        options = ["--listen", self.address, "--http", f"127.0.0.1:{self.http_port}", "--stop-on-eof", *self.options]
         with self.log_file.open("ab") as log:
             command = [toolchain.ostler_binary(), "proxy", *options, self.upstream]
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)

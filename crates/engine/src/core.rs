@@ -65,6 +65,7 @@ use crate::peer::{self, PeerFrame, Report};
 use crate::placement::{Move, MoveRefusal, TransferReason};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SlowCommands};
 use crate::service::{Degradation, ServiceView};
+use crate::shared::ensemble_view::Capacity;
 use crate::stalls::StallDetector;
 use crate::{BetweenSteps, Lease};
 use agreement::Agreement;
@@ -384,6 +385,7 @@ impl Core {
         self.service.linked(node, now);
         self.log_syncs.linked(node);
         self.capacities.linked(node, &self.peers, &mut self.effects);
+        self.publish_least_capacity();
         self.findings.linked(slot);
         self.reports.linked(node);
         self.edited_lines.linked(node);
@@ -489,7 +491,7 @@ impl Core {
             PeerFrame::Memory { is_short } => self.memory.record_report(node, is_short, now),
             PeerFrame::Capacity(bytes) => {
                 self.capacities.record_report(node, bytes);
-                self.settings.ensemble.set_least_capacity(self.capacities.least(&self.peers));
+                self.publish_least_capacity();
             }
             PeerFrame::Usage(reports) => sharing.meters.record_reports(node, reports, now),
             PeerFrame::Refused(all) => sharing.meters.record_refusals(all, now),
@@ -1395,7 +1397,15 @@ impl Core {
     /// Reports the bytes that the tree and a write may take together on this server. Call on every tick.
     pub fn update_capacity(&mut self, bytes: u64) {
         self.capacities.update(bytes, &self.peers, &mut self.effects);
-        self.settings.ensemble.set_least_capacity(self.capacities.least(&self.peers));
+        self.publish_least_capacity();
+    }
+
+    fn publish_least_capacity(&self) {
+        let least = self
+            .capacities
+            .least(&self.peers)
+            .map(|(bytes, node)| Capacity { server: self.server_of(node), bytes });
+        self.settings.ensemble.set_least_capacity(least);
     }
 
     /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if

@@ -55,20 +55,29 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
         }
         Oversize::MultiLimit => {
             "refused a multi of ClickHouse that is larger than 16 MiB, or than 1/16 of this server's memory (BADARGUMENTS): \
-             run the statement for fewer partitions or rows at once, or raise jute.maxbuffer on all servers"
+             run the statement for fewer partitions or rows at once"
         }
-        Oversize::OlderMember => {
-            "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member runs an \
-             older release: finish the upgrade, or raise jute.maxbuffer on all servers"
+        Oversize::Operation => {
+            "refused a multi of ClickHouse in which one value is larger than jute.maxbuffer (BADARGUMENTS): store less in it, or \
+             set jute.maxbuffer=16777216 on all servers"
         }
-        Oversize::Memory => {
+        Oversize::Unreported(_) => {
+            "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member has not reported \
+             its memory: start it, upgrade it, or remove it"
+        }
+        Oversize::Memory(_) => {
             "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member lacks the \
              memory to apply it: raise the memory limit of all servers, or run the statement for fewer partitions or rows at once"
         }
     };
+    let member = if let Oversize::Unreported(server) | Oversize::Memory(server) = why {
+        server.map(|it| it.get())
+    } else {
+        None
+    };
     if let Some(text) = log_rate_limit::due(Line::warning(text)) {
         let LargePacket { path, bytes, .. } = request;
-        tracing::warn!(%peer, %session, operation = request.operation(), ?path, bytes, "{text}");
+        tracing::warn!(%peer, %session, operation = request.operation(), ?path, bytes, member, "{text}");
     }
 }
 

@@ -30,8 +30,9 @@ impl Capacities {
         }
     }
 
-    /// Repeats the report on a new link.
-    pub(super) fn linked(&self, node: NodeId, peers: &Peers, effects: &mut Effects) {
+    /// Repeats the report on a new link. The other server may have restarted with another limit or release, and does the same.
+    pub(super) fn linked(&mut self, node: NodeId, peers: &Peers, effects: &mut Effects) {
+        self.others.remove(&node);
         if let Some(bytes) = self.own {
             let receiver = peers.up_with(CAPACITY_VERSION).filter(|&it| it == node);
             effects.broadcast(receiver, &PeerFrame::Capacity(bytes));
@@ -42,8 +43,8 @@ impl Capacities {
         self.others.insert(node, bytes);
     }
 
-    /// Returns the least capacity among the other voters and learners that have reported one.
-    pub(super) fn least(&self, peers: &Peers) -> Option<u64> {
-        peers.other_nodes().filter_map(|node| self.others.get(&node).copied()).min()
+    /// Returns the smallest of the other voters and learners with its capacity. One without a report comes first.
+    pub(super) fn least(&self, peers: &Peers) -> Option<(Option<u64>, NodeId)> {
+        peers.other_nodes().map(|node| (self.others.get(&node).copied(), node)).min()
     }
 }

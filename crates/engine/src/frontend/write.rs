@@ -15,7 +15,7 @@ use super::extensions::records::{RecordsWrite, is_record};
 use super::extensions::tenants::write_rate::Metering;
 use super::limits::flow_control::LARGE_REQUEST;
 use super::limits::growth::Cost;
-use super::limits::large_multi::{self, Oversize};
+use super::limits::large_multi::{self, Oversize, Reservation};
 use super::limits::refusals::RESOURCES_EXHAUSTED;
 use super::request::decoder::HEAD_BYTES;
 use super::request::operation::Operation;
@@ -54,7 +54,7 @@ impl Frontend {
         else {
             return Err(Stop::Refuse(ErrorCode::MarshallingError));
         };
-        let (cost, action) = self.admit_write(id, request, &write, state, now)?;
+        let (cost, action, reservation) = self.admit_write(id, request, &write, state, now)?;
         if let Some(action) = action {
             action.push_urgent(&mut self.commands, require(state)?);
         }
@@ -62,6 +62,9 @@ impl Frontend {
             incidents::large_write(&self.connections[id], &self.settings, request, now);
         }
         let (start, write_id) = (self.commands.len(), self.assign_sequence(id));
+        if let Some(reservation) = reservation {
+            self.large_multis.submitted(write_id, reservation);
+        }
         match action {
             None => self.push_write(id, write_id, request, &mut write),
             Some(action) => {
@@ -78,7 +81,8 @@ impl Frontend {
         Ok(())
     }
 
-    /// Decides whether a write may enter the log. Returns its cost, and the action if it is a write to a virtual znode.
+    /// Decides whether a write may enter the log. Returns its cost, the action if it is a write to a virtual znode, and the memory if it
+    /// is a large multi.
     #[inline]
     fn admit_write(
         &mut self,
@@ -87,7 +91,7 @@ impl Frontend {
         write: &WriteRequest<'_>,
         state: Option<&State>,
         now: MonoTime,
-    ) -> Result<(Cost, Option<RecordsWrite>), Stop> {
+    ) -> Result<(Cost, Option<RecordsWrite>, Option<Reservation>), Stop> {
         let mut action = Ok(None);
         if write.any(|step| is_record(step.path())) {
             let (connection, recorder) = (&self.connections[id], &self.settings.recorder);
@@ -118,19 +122,12 @@ impl Frontend {
         }
         let action = action.map_err(Stop::Refuse)?;
         let cost = self.cost_of(id, write, state)?;
-        let len = RequestHeader::BYTES + request.body.len();
-        if len > self.settings.max_frame
-            && let Err(why) = large_multi::admit_write(
-                write,
-                cost,
-                self.flow.held_bytes() as u64,
-                &self.settings,
-                require(state)?,
-            )
-        {
-            self.record_oversized(id, request.operation, &request.body, len, why, now);
-            return Err(Stop::Refuse(ErrorCode::BadArguments));
-        }
+        let is_large = RequestHeader::BYTES + request.body.len() > self.settings.max_frame;
+        let reservation = if is_large {
+            Some(self.reserve_large_multi(id, request, write, cost, state, now)?)
+        } else {
+            None
+        };
         self.check_resources(id, write, cost, state)?;
         self.tenants.check_size(handle!(self, id), write, state)?;
         if let Some(action) = action {
@@ -139,7 +136,25 @@ impl Frontend {
         if let Some(charges) = unlimited {
             self.tenants.count_unlimited(&mut self.connections[id], &charges, now);
         }
-        Ok((cost, action))
+        Ok((cost, action, reservation))
+    }
+
+    #[cold]
+    fn reserve_large_multi(
+        &mut self,
+        id: ConnId,
+        request: &ClientRequest<'_>,
+        write: &WriteRequest<'_>,
+        cost: Cost,
+        state: Option<&State>,
+        now: MonoTime,
+    ) -> Result<Reservation, Stop> {
+        self.large_multis.release_answered(&self.connections);
+        let len = RequestHeader::BYTES + request.body.len();
+        large_multi::reserve(write, len, cost, &self.settings, require(state)?).map_err(|why| {
+            self.record_oversized(id, request.operation, &request.body, len, why, now);
+            Stop::Refuse(ErrorCode::BadArguments)
+        })
     }
 
     #[inline]

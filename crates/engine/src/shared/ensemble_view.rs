@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use ostler_fairness::Sharing;
+use ostler_types::ServerId;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
@@ -15,14 +16,23 @@ const SCHEDULING_SAMPLES: u64 = 16;
 /// A sample counts for at most twice the average plus the first value, and at most the second, so that one stall has little effect.
 const SAMPLE_LIMITS_US: (u64, u64) = (100_000, 400_000);
 
+/// The memory of another member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    pub(crate) server: Option<ServerId>,
+    /// The bytes that the tree and the writes in flight may take together, or `None` without a report.
+    pub(crate) bytes: Option<u64>,
+}
+
 /// The load and the capabilities of all servers. The core and the frontends of a server must share one instance.
 #[derive(Debug, Default)]
 pub struct EnsembleView {
     sharing: Sharing,
     /// The oldest protocol version among the other members that are known, or 0 if there is none.
     oldest_version: AtomicU16,
-    /// The least capacity among the other members that have reported one.
-    least_capacity: Mutex<Option<u64>>,
+    least_capacity: Mutex<Option<Capacity>>,
+    /// Bytes for the large multis that this server has submitted, and not yet applied.
+    reserved_for_multis: AtomicU64,
     degradation: Mutex<Option<Degradation>>,
     service: Mutex<Arc<ServiceView>>,
     scheduling_delay_us: AtomicU64,
@@ -73,13 +83,22 @@ impl EnsembleView {
         self.supports(ANY_ID_VERSION)
     }
 
-    /// Returns the bytes that the tree and a write may take together on every other member.
-    pub(crate) fn least_capacity(&self) -> u64 {
-        self.least_capacity.lock().unwrap_or(u64::MAX)
+    /// Returns the smallest of the other members, or one that has not reported.
+    pub(crate) fn least_capacity(&self) -> Option<Capacity> {
+        *self.least_capacity.lock()
     }
 
-    pub(crate) fn set_least_capacity(&self, bytes: Option<u64>) {
-        *self.least_capacity.lock() = bytes;
+    /// Adds to the bytes for large multis, and returns their total.
+    pub(crate) fn reserve_for_multi(&self, bytes: u64) -> u64 {
+        self.reserved_for_multis.fetch_add(bytes, Ordering::Relaxed) + bytes
+    }
+
+    pub(crate) fn release_for_multi(&self, bytes: u64) {
+        self.reserved_for_multis.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_least_capacity(&self, capacity: Option<Capacity>) {
+        *self.least_capacity.lock() = capacity;
     }
 
     pub(crate) fn set_oldest_version(&self, version: Option<u16>) {

@@ -98,3 +98,41 @@ fn without_memory_a_large_multi_gets_the_error_that_keeps_the_session() {
         assert!(!is_applied(&mut world, peer, &multi_of(50_000)));
     }
 }
+
+#[test]
+fn multis_in_flight_count_together_until_they_are_answered() {
+    let mut world = world();
+    let peers = [(); 2].map(|()| clickhouse(&mut world).peer);
+    // One of them takes about 110 KB while it waits, and 250 KB more while it is applied.
+    world.room.largest_write.store(420_000, Ordering::Relaxed);
+    let errors = |world: &mut World| {
+        world.advance(Millis(100));
+        peers.map(|peer| world.frames(peer).iter().map(|frame| frame.err).collect::<Vec<_>>())
+    };
+    world.hold_disk = true;
+    for peer in peers {
+        world.send(peer, &multi_of(50_000));
+        world.settle();
+    }
+    assert_eq!(errors(&mut world), [vec![], vec![code(ErrorCode::BadArguments)]]);
+    world.hold_disk = false;
+    assert_eq!(errors(&mut world), [vec![0], vec![]]);
+    world.send(peers[1], &multi_of(50_000));
+    assert_eq!(errors(&mut world), [vec![], vec![0]]);
+}
+
+#[test]
+fn a_large_multi_that_only_deletes_is_accepted_while_the_tree_cannot_grow() {
+    let mut world = world();
+    let peer = clickhouse(&mut world).peer;
+    let paths: Vec<_> = (0..3).map(|number| format!("/{number:05000}")).collect();
+    paths.iter().for_each(|path| drop(world.must(peer, &create_with(path, b"", 0))));
+    world.set_memory(false);
+    world.must(
+        peer,
+        &Request::Multi(
+            paths.iter().map(|path| WriteOp::Delete { path: path.into(), version: -1 }).collect(),
+        ),
+    );
+    assert!(!world.exists(&paths[0]));
+}

@@ -33,13 +33,14 @@ async fn mutate(client: &Client, parent: &str) -> bool {
 fn they_succeed_directly_and_through_the_proxy_and_reach_a_server_that_was_down() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
+    let leader = ensemble.wait_until_all_serve();
+    let follower = leader % 3 + 1;
     let proxy = SessionProxy::ready(&[1, 2, 3].map(|id| ensemble.address(id)), &[]);
     block_on(async {
         assert!(mutate(&proxy.connect().await.0, "/proxied").await);
-        ensemble.kill(3);
-        ensemble.wait_until_all_serve();
-        assert!(mutate(&ensemble.client(1).await, "/direct").await);
-        ensemble.start(3);
+        ensemble.kill(follower);
+        assert!(mutate(&ensemble.client(leader).await, "/direct").await);
+        ensemble.start(follower);
         ensemble.wait_until_all_serve();
         compare(&ensemble).await;
     });
@@ -49,7 +50,7 @@ fn they_succeed_directly_and_through_the_proxy_and_reach_a_server_that_was_down(
 fn they_are_refused_with_the_cause_if_any_member_may_not_take_them() {
     for (own, of_third, cause) in [
         ("jute.maxbuffer=1048575", "jute.maxbuffer=1048575", "raise jute.maxbuffer on all servers"),
-        ("", "ostler.test.peerVersions=1..11", "a member runs an older release"),
+        ("", "ostler.test.peerVersions=1..11", "a member has not reported"),
         ("", "ostler.memoryLimit=96MiB", "a member lacks the memory"),
     ] {
         let mut ensemble = Ensemble::new(3);

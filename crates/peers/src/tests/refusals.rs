@@ -51,7 +51,7 @@ fn another_cluster() {
 #[test]
 fn nothing_in_common() {
     let log = Log::start();
-    let settings = PeerSettings { versions: Versions { oldest: 12, newest: 13 }, ..PeerSettings::default() };
+    let settings = PeerSettings { versions: Versions { oldest: 13, newest: 14 }, ..PeerSettings::default() };
     refused(
         &log,
         &Server::new(1),
@@ -59,9 +59,9 @@ fn nothing_in_common() {
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks the peer protocol 1 to 11, but server 2 (ostler ",
+            ") speaks the peer protocol 1 to 12, but server 2 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks 12 to 13; remedy: upgrade through a release that speaks both"
+            ") speaks 13 to 14; remedy: upgrade through a release that speaks both"
         ),
     );
 }

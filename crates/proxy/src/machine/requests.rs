@@ -93,8 +93,10 @@ fn longest_reply(op: Option<OpCode>, body: &[u8]) -> usize {
         let path = body.first_chunk().map_or(0, |len| u32::from_be_bytes(*len) as usize);
         return RESULT_BYTES + path.min(body.len());
     }
-    // The shortest setData has 23 bytes, and its result 77. Only for a long multi is a closer bound worth the decoding.
-    match (body.len() > 512)
+    // The shortest setData has 23 bytes, and its result 77. Only for a long multi is a closer bound worth the decoding. The very longest
+    // would take too much memory.
+    match (513..=queue_bytes())
+        .contains(&body.len())
         .then(|| Writes::decode(KeeperOp::Multi, body, Limits { max_field_bytes: usize::MAX }))
     {
         Some(Ok(Writes::Multi(writes))) => writes.iter().map(|write| RESULT_BYTES + write.path().len()).sum(),

@@ -79,12 +79,22 @@ fn each_server_knows_the_least_capacity_of_the_others() {
         reports.iter().for_each(|&(node, mib)| world.core(node).update_capacity(mib * MIB));
         world.settle();
         let sent = world.sent.iter().filter(|(.., frame)| matches!(frame, PeerFrame::Capacity(_))).count();
-        ([1, 2, 3].map(|node| world.core(node).settings.ensemble.least_capacity() / MIB), sent)
+        (
+            [1, 2, 3].map(|node| {
+                let least = world.core(node).settings.ensemble.least_capacity().unwrap();
+                (least.server.unwrap().get(), least.bytes.map(|bytes| bytes / MIB))
+            }),
+            sent,
+        )
     };
-    assert_eq!(least_after(&[]), ([u64::MAX / MIB; 3], 0));
-    assert_eq!(least_after(&[(1, 900), (2, 800), (3, 42)]), ([40, 40, 800], 6));
-    assert_eq!(least_after(&[(3, 43)]), ([40, 40, 800], 6), "a small change is not reported");
-    assert_eq!(least_after(&[(3, 1_000)]), ([800, 900, 800], 8));
+    assert_eq!(least_after(&[(1, 900), (2, 800)]), ([(3, None), (3, None), (2, Some(800))], 4));
+    let third_is_small = ([(3, Some(40)), (3, Some(40)), (2, Some(800))], 6);
+    assert_eq!(least_after(&[(3, 42)]), third_is_small);
+    assert_eq!(least_after(&[(3, 43)]), third_is_small, "a small change is not reported");
+    assert_eq!(least_after(&[(3, 1_000)]), ([(2, Some(800)), (1, Some(900)), (2, Some(800))], 8));
+    let now = world.now;
+    world.core(1).link_up(NodeId(3), 3.into(), CAPACITY_VERSION - 1, now);
+    assert_eq!(world.core(1).settings.ensemble.least_capacity().unwrap().bytes, None, "after a downgrade");
 }
 
 #[test]

@@ -20,6 +20,9 @@ impl Frontend {
         }
         self.serve_turns(now);
         self.wake_due(now);
+        if self.large_multis.len() > 0 {
+            self.large_multis.release_answered(&self.connections);
+        }
         self.evict_stalled(now);
         if !self.watches.is_swept() {
             self.watches.sweep();

@@ -4,29 +4,38 @@
 //! have reported enough memory. It is refused with BADARGUMENTS like any oversized request, because ClickHouse ends its session at
 //! the error for a lack of memory.
 
+use std::sync::Arc;
+
 use ostler_tree::State;
+use ostler_types::{ServerId, WriteId};
 use ostler_wire::{AclEntry, OpCode, RequestHeader};
 
 use super::growth::Cost;
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::Connection;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::request::operation::Operation;
 use crate::frontend::request::write_request::{Step, WriteRequest};
-use crate::peer::CAPACITY_VERSION;
+use crate::shared::ensemble_view::{Capacity, EnsembleView};
 
-/// A multi is received only if the headroom is this many times its length. Applying it takes at least five times as much.
+/// Copies of its bytes that a server holds at once for a write, whatever its operations are.
+const COPIES: u64 = 5;
+/// A multi is received only if the headroom is this many times its length.
 const HEADROOM_PER_BYTE: u64 = 8;
 
 /// The reason why a request is refused for its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oversize {
-    /// The request, or one operation of a large multi, exceeds `jute.maxbuffer`.
+    /// The request exceeds `jute.maxbuffer`.
     Limit,
     /// A multi of ClickHouse exceeds its own, higher limit.
     MultiLimit,
-    /// A member runs a release that does not report its memory.
-    OlderMember,
-    Memory,
+    /// One operation of such a multi exceeds `jute.maxbuffer`.
+    Operation,
+    /// This member has not reported its memory: it runs an older release, or has been down since this server started.
+    Unreported(Option<ServerId>),
+    /// This member lacks the memory.
+    Memory(Option<ServerId>),
 }
 
 impl FrontendSettings {
@@ -56,34 +65,86 @@ pub(in crate::frontend) fn admit_frame(
     match settings.max_frame_of(connection, operation) {
         limit if limit == settings.max_frame => Err(Oversize::Limit),
         limit if len > limit => Err(Oversize::MultiLimit),
-        _ if !settings.ensemble.supports(CAPACITY_VERSION) => Err(Oversize::OlderMember),
-        _ if len as u64 > settings.admission.headroom() / HEADROOM_PER_BYTE => Err(Oversize::Memory),
+        _ if len as u64 > settings.admission.headroom() / HEADROOM_PER_BYTE => {
+            Err(Oversize::Memory(Some(settings.server)))
+        }
         _ => Ok(()),
     }
 }
 
-/// Decides whether a large multi may enter the log. The writes in flight on this frontend may add `in_flight` bytes to the tree first.
+/// The large multis that a frontend has submitted, and that are not answered yet.
+#[derive(Debug, Default)]
+pub(in crate::frontend) struct LargeMultis(Vec<(WriteId, Reservation)>);
+
+/// The memory of one large multi, which counts for all frontends of the server until it is dropped.
+#[derive(Debug)]
+pub(in crate::frontend) struct Reservation {
+    ensemble: Arc<EnsembleView>,
+    bytes: u64,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.ensemble.release_for_multi(self.bytes);
+    }
+}
+
+impl LargeMultis {
+    pub(in crate::frontend) fn submitted(&mut self, write: WriteId, reservation: Reservation) {
+        self.0.push((write, reservation));
+    }
+
+    #[inline]
+    pub(in crate::frontend) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Releases the memory of those that are answered, or whose connection has gone.
+    #[cold]
+    pub(in crate::frontend) fn release_answered(&mut self, connections: &Connections) {
+        self.0.retain(|(write, _)| {
+            let connection = connections.of_session(write.session).map(|id| &connections[id]);
+            let connection = connection.filter(|it| it.session.generation() == write.generation);
+            connection
+                .and_then(|it| it.queue().oldest_write())
+                .is_some_and(|(oldest, _)| oldest <= write.sequence)
+        });
+    }
+}
+
+/// Decides whether a large multi of `len` bytes may enter the log.
+///
+/// Servers do not know of each other's multis in flight. So each may use an equal share of the memory for those that wait to be applied,
+/// and only one is applied at a time.
 #[cold]
-pub(in crate::frontend) fn admit_write(
+pub(in crate::frontend) fn reserve(
     write: &WriteRequest<'_>,
+    len: usize,
     cost: Cost,
-    in_flight: u64,
     settings: &FrontendSettings,
     state: &State,
-) -> Result<(), Oversize> {
+) -> Result<Reservation, Oversize> {
     // So every znode can still be exported to ZooKeeper, and read by its clients.
     if write.any(|step| single_frame_len(&step) > settings.max_frame) {
-        return Err(Oversize::Limit);
+        return Err(Oversize::Operation);
     }
-    if !settings.ensemble.supports(CAPACITY_VERSION) {
-        return Err(Oversize::OlderMember);
+    let FrontendSettings { admission, ensemble, server, .. } = settings;
+    let reservation = Reservation { ensemble: ensemble.clone(), bytes: cost.kept + len as u64 };
+    let waiting =
+        ensemble.reserve_for_multi(reservation.bytes) * state.membership().members.len().max(1) as u64;
+    let peak = waiting + cost.transient.max(COPIES * len as u64);
+    match ensemble.least_capacity() {
+        Some(Capacity { server, bytes: None }) => Err(Oversize::Unreported(server)),
+        Some(Capacity { server, bytes: Some(bytes) }) if state.footprint() + peak > bytes => {
+            Err(Oversize::Memory(server))
+        }
+        _ if cost.kept > 0 && !admission.growth_allowed()
+            || !admission.can_apply(cost.kept, peak - cost.kept) =>
+        {
+            Err(Oversize::Memory(Some(*server)))
+        }
+        _ => Ok(reservation),
     }
-    let FrontendSettings { admission, ensemble, .. } = settings;
-    let kept = in_flight + cost.kept;
-    let has_memory = admission.growth_allowed()
-        && admission.can_apply(kept, cost.transient)
-        && state.footprint() + kept + cost.transient <= ensemble.least_capacity();
-    if has_memory { Ok(()) } else { Err(Oversize::Memory) }
 }
 
 /// The length of the frame that an operation would have as a request of its own.

@@ -404,7 +404,7 @@ impl Frontend {
             };
             self.proxies.count_sessions(self.connections.sessions());
             self.path_sampler.publish(&self.stats, now);
-            self.shares.sample_backlogs(&self.connections, &self.long_replies.queued, now);
+            self.shares.sample_backlogs(&self.connections, self.long_replies.queued(), now);
             self.shares.report_load(self.id, &self.connections, &mut self.flow.accounts, &self.settings, now);
             self.maintain_lists(now);
             self.heartbeats.record_clients(&mut self.connections, &self.settings.recorder, now);
@@ -578,6 +578,7 @@ impl Frontend {
     }
 
     /// Returns the statistics of every connection, in one step however many they are.
+    #[cfg(any(test, feature = "simulation"))]
     pub fn connection_info(&self, now: MonoTime) -> Vec<ConnectionInfo> {
         self.connection_page(ConnId(0), usize::MAX, now).0
     }
@@ -634,6 +635,7 @@ impl Frontend {
     }
 
     /// Returns all watches with their sessions, in one step however many they are.
+    #[cfg(any(test, feature = "simulation"))]
     pub fn watch_info(&self) -> Vec<WatchInfo> {
         self.watches
             .watches()
@@ -680,24 +682,9 @@ impl Frontend {
     #[inline(always)]
     fn record_heartbeat(&mut self, id: ConnId, state: Option<&State>, now: MonoTime) {
         if self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now) {
-            self.record_watches(id, state);
-        }
-    }
-
-    /// Tells the flight recorder how many paths a connection watches, and how many of them do not exist.
-    #[cold]
-    fn record_watches(&mut self, id: ConnId, state: Option<&State>) {
-        let paths = self.watches.paths_of(id);
-        let connection = &mut self.connections[id];
-        if paths == 0 && !connection.activity.has_recorded_watches {
-            return;
-        }
-        // A caller without the state must not wait for it.
-        let peeked = self.state.peek();
-        if let Some(state) = state.or(peeked.as_deref()).filter(|_| connection.session.is_attached()) {
-            let absent = self.watches.estimate(id, |path| state.lookup(path).is_none());
-            self.settings.recorder.watching(connection.session.id(), paths, absent);
-            connection.activity.has_recorded_watches = paths > 0;
+            // A caller without the state must not wait for it.
+            let peek = || self.state.peek();
+            self.connections[id].record_watches(&self.watches, &self.settings.recorder, state, peek);
         }
     }
 

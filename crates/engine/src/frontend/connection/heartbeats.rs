@@ -1,9 +1,13 @@
 //! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
 //! heartbeat.
 
+use std::ops::Deref;
+
 use ostler_recorder::{ClientKind, Recorder, STALL_MS, near};
+use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Xid};
+use ostler_watches::WatchTable;
 use ostler_wire::OpCode;
 use ostler_wire::xid_report::HIGH_XID;
 
@@ -33,7 +37,7 @@ pub(in crate::frontend) struct Activity {
     finding: Finding,
     /// Set if that finding includes the close of the connection.
     is_final: bool,
-    pub(in crate::frontend) has_recorded_watches: bool,
+    has_recorded_watches: bool,
     has_high_xid: bool,
     /// The kind of client that the flight recorder knows.
     client: ClientKind,
@@ -57,6 +61,28 @@ impl Connection {
         {
             self.activity.has_high_xid = is_high;
             recorder.counted_to(self.session.id(), xid, now);
+        }
+    }
+
+    /// Tells the flight recorder how many paths the connection watches, and how many of them do not exist. Without `state`, it
+    /// uses the one from `peek`, if any.
+    #[cold]
+    pub(in crate::frontend) fn record_watches<G: Deref<Target = State>>(
+        &mut self,
+        watches: &WatchTable,
+        recorder: &Recorder,
+        state: Option<&State>,
+        peek: impl FnOnce() -> Option<G>,
+    ) {
+        let paths = watches.paths_of(self.token.id);
+        if paths == 0 && !self.activity.has_recorded_watches || !self.session.is_attached() {
+            return;
+        }
+        let peeked = peek();
+        if let Some(state) = state.or(peeked.as_deref()) {
+            let absent = watches.estimate(self.token.id, |path| state.lookup(path).is_none());
+            recorder.watching(self.session.id(), paths, absent);
+            self.activity.has_recorded_watches = paths > 0;
         }
     }
 

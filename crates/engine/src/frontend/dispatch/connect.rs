@@ -11,6 +11,7 @@ use ostler_wire::{ConnectRequest, ConnectResponse, OpCode};
 use crate::frontend::Frontend;
 use crate::frontend::connection::ConnectionEnd;
 use crate::frontend::connection::session_state::Connecting;
+use crate::frontend::limits::refusals::Refusals;
 use crate::frontend::session::handshake::{self, Decision};
 use crate::frontend::session::login;
 use crate::frontend::stats::audit;
@@ -37,8 +38,8 @@ impl Frontend {
         self.stats.connect_requests.add(1);
         let connection = &mut self.connections[id];
         connection.is_ostler_client = is_ostler_client(decoded.session, decoded.password);
-        connection.refusals.wants_exact_errors =
-            self.settings.admission.sends_exact_errors() || connection.is_ostler_client;
+        connection.refusals =
+            Refusals::new(self.settings.admission.sends_exact_errors() || connection.is_ostler_client);
         match handshake::screen(&request, &self.settings) {
             Some(Decision::Close(ConnectionEnd::LeaseOver))
                 if self.read_only.open(connection, &request, &mut self.settings, state) =>

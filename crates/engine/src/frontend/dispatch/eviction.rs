@@ -48,7 +48,10 @@ impl Frontend {
             Resource::Input => self.flow.is_input_scarce(),
             Resource::LongRequests => self.settings.read_memory.is_wanted(now),
             Resource::Requests => self.flow.is_request_memory_wanted(holder, &self.settings),
-            Resource::Output => self.flow.is_output_wanted(holder) || self.long_replies_wait_for_output(),
+            Resource::Output => {
+                self.flow.is_output_wanted(holder)
+                    || self.long_replies.wait_for_output(self.flow.unsent(), &self.settings)
+            }
             // Writes that make the tree larger wait for any memory.
             Resource::OldVersions => self.long_replies.len() > 0 && !self.settings.admission.growth_allowed(),
         }
@@ -59,7 +62,7 @@ impl Frontend {
         let beyond = |allowance: usize, bytes: usize| if bytes > allowance { bytes } else { 0 };
         match resource {
             Resource::Input => connection.flow.reserved_input(),
-            Resource::LongRequests => self.long_request_bytes(connection),
+            Resource::LongRequests => self.long_replies.request_bytes(connection),
             Resource::Requests => {
                 beyond(ALLOWANCE, connection.queue().blocked().map(ClientRequest::held_bytes).sum())
             }

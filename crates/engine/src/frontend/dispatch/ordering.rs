@@ -318,7 +318,7 @@ impl Frontend {
 
     /// Wakes the connections that waited for a partially applied command.
     pub(in crate::frontend) fn wake_blocked_reads(&mut self) {
-        self.long_replies.is_blocked = false;
+        self.long_replies.unblock();
         for token in self.barriers.take_blocked() {
             self.wake(token, Wait::Command);
         }

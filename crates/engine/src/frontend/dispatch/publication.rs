@@ -333,7 +333,7 @@ impl Frontend {
         now: MonoTime,
     ) {
         let connection = handle!(self, id);
-        if connection.refusals.has_failed {
+        if connection.refusals.has_failed() {
             return self.close(id, ConnectionEnd::Throttled);
         }
         if Kind::of(op) == Kind::Read {

@@ -4,7 +4,7 @@ use ostler_types::time::MonoTime;
 
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::connection::{ConnectionEnd, Pause};
+use crate::frontend::connection::Pause;
 use crate::frontend::limits::refusals::Delay;
 use crate::frontend::request::operation::Kind;
 
@@ -66,7 +66,6 @@ impl Frontend {
         if let Some(close) = close.map(|close| close.released(0)) {
             self.with_state(|frontend, state| frontend.submit_close(id, &close, state, now));
         }
-        self.connections[id].refusals.has_failed = true;
-        self.close(id, ConnectionEnd::Throttled);
+        handle!(self, id).give_up();
     }
 }

@@ -28,7 +28,7 @@ impl Frontend {
             self.watches.sweep();
             self.watching_changed();
         }
-        if self.has_long_reply_work() {
+        if self.long_replies.has_work(&self.connections, self.flow.unsent(), &self.settings) {
             self.serve_locked(now, |frontend, state| frontend.advance_long_replies(state, now));
         }
         self.resume_long_requests(now);
@@ -60,7 +60,7 @@ impl Frontend {
     pub fn next_deadline(&self) -> MonoTime {
         if !self.watches.is_swept()
             || self.watches.is_rescanning()
-            || self.has_long_reply_work()
+            || self.long_replies.has_work(&self.connections, self.flow.unsent(), &self.settings)
             || self.history_budget.is_paused()
             || self.turns().has_waiting()
         {

@@ -15,7 +15,7 @@ use ostler_wire::{OpCode, ReplyWriter, keeper};
 
 use super::handle::ConnectionMut;
 use super::shares::Shares;
-use crate::frontend::connection::Connection;
+use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::request::operation::Kind;
 use crate::frontend::request::{ClientRequest, Progress};
 use crate::frontend::{Effect, FrontendSettings, FrontendStats};
@@ -63,11 +63,10 @@ impl ErrorBody {
 /// The refusal state of one connection.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct Refusals {
-    /// Set by the handshake.
-    pub(in crate::frontend) wants_exact_errors: bool,
+    wants_exact_errors: bool,
     delay: Delay,
     /// Set when a refusal costs the client its connection.
-    pub(in crate::frontend) has_failed: bool,
+    has_failed: bool,
 }
 
 /// The reason why the deferred requests of a connection wait.
@@ -108,6 +107,15 @@ impl Delay {
 }
 
 impl Refusals {
+    pub(in crate::frontend) fn new(wants_exact_errors: bool) -> Refusals {
+        Refusals { wants_exact_errors, ..Refusals::default() }
+    }
+
+    #[inline]
+    pub(in crate::frontend) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Ends the delay, and returns it.
     pub(in crate::frontend) fn take_delay(&mut self) -> Delay {
         std::mem::take(&mut self.delay)
@@ -290,6 +298,12 @@ impl ConnectionMut<'_> {
             self.throttled = self.throttled.saturating_add(1);
             self.record_refused_if_doubled(self.throttled, recorder);
         }
+    }
+
+    /// Closes the connection in place of a refusal.
+    pub(in crate::frontend) fn give_up(&mut self) {
+        self.refusals.has_failed = true;
+        self.close(ConnectionEnd::Throttled);
     }
 
     /// Whether a stock client must lose its connection, because its delayed requests cannot wait any longer.

@@ -24,12 +24,13 @@ use ostler_wire::{ReplyWriter, first_path};
 
 use super::{Outline, Part, ReadCursor, Source, is_settled};
 use crate::ConnToken;
+use crate::frontend::connection::connections::Connections;
 use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::limits::refusals::RESOURCES_EXHAUSTED;
 use crate::frontend::request::request_queue::Wait;
 use crate::frontend::request::{ClientRequest, Reply, RequestContext};
 use crate::frontend::stats::incidents;
-use crate::frontend::{Drained, Frontend};
+use crate::frontend::{Drained, Frontend, FrontendSettings};
 
 pub(in crate::frontend) use long_request::LongRequest;
 pub use long_request::ReadMemory;
@@ -52,11 +53,11 @@ const PINNED_IN_HEADROOM: u64 = 4;
 #[derive(Default)]
 pub(in crate::frontend) struct LongReplies {
     /// Replies that have not started, at most one for each connection. Their cost is unknown, so all count the same.
-    pub(in crate::frontend) queued: FairQueue<ReadRequest>,
+    queued: FairQueue<ReadRequest>,
     /// The first reply in progress of each connection, in round-robin order.
     active: VecDeque<ActiveReply>,
     /// Set while the first queued reply waits for a partially applied command.
-    pub(in crate::frontend) is_blocked: bool,
+    is_blocked: bool,
     /// Connections that wait for memory for a long request, with the request's length.
     arriving: Vec<(ConnToken, usize)>,
 }
@@ -70,6 +71,52 @@ impl LongReplies {
     pub(in crate::frontend) fn preparing(&self) -> impl Iterator<Item = ConnToken> {
         let unsent = self.active.iter().filter(|active| !matches!(active.stage, Stage::Sending { .. }));
         unsent.map(|active| active.request.connection)
+    }
+
+    /// The replies that have not started.
+    pub(in crate::frontend) fn queued(&self) -> &FairQueue<ReadRequest> {
+        &self.queued
+    }
+
+    /// Call this when a partially applied command is complete.
+    pub(in crate::frontend) fn unblock(&mut self) {
+        self.is_blocked = false;
+    }
+
+    /// Whether a reply can start or continue now. The frontend has `unsent` bytes of output.
+    #[inline]
+    pub(in crate::frontend) fn has_work(
+        &self,
+        connections: &Connections,
+        unsent: usize,
+        settings: &FrontendSettings,
+    ) -> bool {
+        self.len() > 0
+            && (self.can_start(connections, unsent, settings) || self.next_active(connections).is_some())
+    }
+
+    fn can_start(&self, connections: &Connections, unsent: usize, settings: &FrontendSettings) -> bool {
+        !self.queued.is_empty()
+            && !self.is_blocked
+            && !self.wait_for_output(unsent, settings)
+            && self.active.iter().filter(|reply| reply.needs_step(connections)).count() < MAX_ACTIVE_REPLIES
+    }
+
+    /// Whether queued replies cannot start for lack of memory. They have passed the queue of the output budget already, and get a
+    /// margin because the reads still in that queue keep the budget exhausted.
+    pub(in crate::frontend) fn wait_for_output(&self, unsent: usize, settings: &FrontendSettings) -> bool {
+        let limit = settings.unsent_limit;
+        !self.queued.is_empty() && unsent > limit.saturating_add(limit / 8)
+    }
+
+    /// Returns the index of the reply that gets the next step.
+    fn next_active(&self, connections: &Connections) -> Option<usize> {
+        let may_buffer =
+            self.active.iter().filter(|reply| reply.stage.has_buffer()).count() < MAX_ACTIVE_REPLIES;
+        let is_next = |reply: &ActiveReply| {
+            reply.needs_step(connections) && (may_buffer || !matches!(reply.stage, Stage::Waiting))
+        };
+        self.active.iter().position(is_next)
     }
 }
 
@@ -91,6 +138,14 @@ struct ActiveReply {
     stage: Stage,
     /// The later replies of the same connection.
     following: VecDeque<ActiveReply>,
+}
+
+impl ActiveReply {
+    /// The output limit does not stop a reply, because the unsent output may be held back behind it.
+    fn needs_step(&self, connections: &Connections) -> bool {
+        let token = self.request.connection;
+        !connections.is_open(token) || self.stage.has_buffer() || !connections[token.id].output.has_unsent()
+    }
 }
 
 enum Stage {
@@ -165,51 +220,15 @@ impl Frontend {
         }
     }
 
-    /// Whether a long reply can start or continue now.
-    #[inline]
-    pub(in crate::frontend) fn has_long_reply_work(&self) -> bool {
-        self.long_replies.len() > 0 && (self.can_start_long_reply() || self.next_active().is_some())
-    }
-
-    fn can_start_long_reply(&self) -> bool {
-        let LongReplies { queued, active, is_blocked, .. } = &self.long_replies;
-        !queued.is_empty()
-            && !is_blocked
-            && !self.long_replies_wait_for_output()
-            && active.iter().filter(|active| self.is_active(active)).count() < MAX_ACTIVE_REPLIES
-    }
-
-    /// Whether queued replies cannot start for lack of memory. They have passed the queue of the output budget already, and get a
-    /// margin because the reads still in that queue keep the budget exhausted.
-    pub(in crate::frontend) fn long_replies_wait_for_output(&self) -> bool {
-        let limit = self.settings.unsent_limit;
-        !self.long_replies.queued.is_empty() && self.flow.unsent() > limit.saturating_add(limit / 8)
-    }
-
-    /// Whether a reply needs a step. The output limit does not stop it, because the unsent output may be held back
-    /// behind it.
-    fn is_active(&self, active: &ActiveReply) -> bool {
-        let token = active.request.connection;
-        !self.connections.is_open(token)
-            || active.stage.has_buffer()
-            || !self.connections[token.id].output.has_unsent()
-    }
-
-    /// Returns the index of the reply that gets the next step.
-    fn next_active(&self) -> Option<usize> {
-        let active = &self.long_replies.active;
-        let may_buffer = active.iter().filter(|reply| reply.stage.has_buffer()).count() < MAX_ACTIVE_REPLIES;
-        active
-            .iter()
-            .position(|reply| self.is_active(reply) && (may_buffer || !matches!(reply.stage, Stage::Waiting)))
-    }
-
     /// Starts the next queued reply if possible, and builds one part of one reply.
     pub(in crate::frontend) fn advance_long_replies(&mut self, state: Drained<'_>, now: MonoTime) {
-        if self.can_start_long_reply() {
+        if self.long_replies.can_start(&self.connections, self.flow.unsent(), &self.settings) {
             self.start_long_reply(state, now);
         }
-        let mut next = self.next_active().and_then(|next| self.long_replies.active.remove(next));
+        let mut next = self
+            .long_replies
+            .next_active(&self.connections)
+            .and_then(|next| self.long_replies.active.remove(next));
         while let Some(active) = next.filter(|active| self.connections.is_open(active.request.connection)) {
             let id = active.request.connection.id;
             next = self.advance_reply(active, &state, now);

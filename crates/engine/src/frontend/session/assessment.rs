@@ -219,7 +219,7 @@ impl<'a> Assessor<'a> {
             self.assess_open(connection)
         };
         match earlier {
-            Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed => {
+            Finding::None if end == ConnectionEnd::Throttled && connection.refusals.has_failed() => {
                 (Finding::Overloaded, Millis::ZERO)
             }
             Finding::None => {

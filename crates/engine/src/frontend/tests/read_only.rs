@@ -3,6 +3,7 @@
 use ostler_types::ErrorCode;
 
 use super::*;
+use crate::frontend::limits::refusals::{Delay, Refusals};
 
 /// The server is cut off by then.
 const NOW: MonoTime = START.saturating_add(Millis(5_000));
@@ -58,4 +59,16 @@ fn the_time_that_a_handshake_has_waited_is_no_silence_of_its_client() {
     assert!(!frontend.is_closing(waiting));
     frontend.tick(NOW + Millis(11_001));
     assert!(frontend.is_closing(waiting));
+}
+
+#[test]
+fn a_delayed_client_that_closes_its_session_submits_nothing() {
+    let (mut frontend, _) = frontend();
+    let id = ask_read_only(&mut frontend);
+    let connection = handle!(frontend, id);
+    connection.refusals = Refusals::new(false);
+    connection.delay_until(Delay::for_slot(Vec::new(), NOW), &mut frontend.shares);
+    send(&mut frontend, id, &Request::CloseSession, NOW);
+    frontend.tick(NOW + Millis(250));
+    assert_eq!((frontend.end_of(id), frontend.commands.is_empty()), (Some(ConnectionEnd::Throttled), true));
 }

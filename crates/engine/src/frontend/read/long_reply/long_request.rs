@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::Limits;
 
-use super::recovers_from_errors;
+use super::{LongReplies, recovers_from_errors};
 use crate::ConnId;
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause};
 use crate::frontend::read::Outline;
@@ -108,6 +108,20 @@ impl FrontendSettings {
     }
 }
 
+impl LongReplies {
+    /// Returns the part of [`ReadMemory`] that is freed only if a connection's client sends or reads.
+    pub(in crate::frontend) fn request_bytes(&self, connection: &Connection) -> usize {
+        let active = self.active.iter().map(|reply| &reply.request);
+        let answering = active.filter(|it| it.connection == connection.token).map(|it| &it.request);
+        let arrived =
+            connection.queue().blocked().chain(answering).filter_map(|request| match &request.body {
+                Body::Long(request) => Some(&**request),
+                _ => None,
+            });
+        arrived.chain(connection.decoder.long_request()).map(|request| request.reservation.bytes).sum()
+    }
+}
+
 impl Frontend {
     /// Whether a multiRead that exceeds `jute.maxbuffer` is handled here, and not refused like any oversized request.
     pub(in crate::frontend) fn takes_long_request(&self, id: ConnId, head: Head) -> bool {
@@ -152,17 +166,5 @@ impl Frontend {
                 self.settings.read_memory.wanted_until.store((now + WANTED_MS).get(), Ordering::Relaxed);
             }
         }
-    }
-
-    /// Returns the part of [`ReadMemory`] that is freed only if a connection's client sends or reads.
-    pub(in crate::frontend) fn long_request_bytes(&self, connection: &Connection) -> usize {
-        let active = self.long_replies.active.iter().map(|reply| &reply.request);
-        let answering = active.filter(|it| it.connection == connection.token).map(|it| &it.request);
-        let arrived =
-            connection.queue().blocked().chain(answering).filter_map(|request| match &request.body {
-                Body::Long(request) => Some(&**request),
-                _ => None,
-            });
-        arrived.chain(connection.decoder.long_request()).map(|request| request.reservation.bytes).sum()
     }
 }

@@ -15,7 +15,7 @@ use ostler_tree::{Pin, State, View};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::Reads;
-use ostler_wire::{Limits, OpCode};
+use ostler_wire::{Limits, OpCode, RequestHeader};
 
 use super::Drained;
 use super::read::Outline;
@@ -143,6 +143,12 @@ impl<'b> ClientRequest<'b> {
 
     pub(super) fn refused(&self, error: ErrorCode) -> ClientRequest<'static> {
         ClientRequest { progress: Progress::Refused(error), ..self.released(0) }
+    }
+
+    /// The length that `jute.maxbuffer` limits, while the request has its body.
+    #[inline]
+    pub(super) fn frame_len(&self) -> usize {
+        RequestHeader::BYTES + self.body.len()
     }
 
     /// Bytes that count against the budget for requests.

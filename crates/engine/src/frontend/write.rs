@@ -9,7 +9,7 @@ use ostler_fairness::SessionWork;
 use ostler_tree::{Command, EndCause, EndCondition, State};
 use ostler_types::time::MonoTime;
 use ostler_types::{ErrorCode, Slot, WriteId};
-use ostler_wire::{OpCode, Request, RequestHeader, first_path};
+use ostler_wire::{OpCode, Request, first_path};
 
 use super::extensions::records::{RecordsWrite, is_record};
 use super::extensions::tenants::write_rate::Metering;
@@ -50,6 +50,14 @@ impl Frontend {
         state: Option<&State>,
         now: MonoTime,
     ) -> Result<(), Stop> {
+        // Counts until the decoded write is dropped.
+        let _decoding = match request.frame_len() {
+            len if len > self.settings.max_frame => Some(
+                large_multi::reserve_decoding(len, &self.settings)
+                    .map_err(|why| self.refuse_large_multi(id, request, why, now))?,
+            ),
+            _ => None,
+        };
         let Ok(mut write) = WriteRequest::decode(request.operation, &request.body, self.settings.limits)
         else {
             return Err(Stop::Refuse(ErrorCode::MarshallingError));
@@ -122,12 +130,13 @@ impl Frontend {
         }
         let action = action.map_err(Stop::Refuse)?;
         let cost = self.cost_of(id, write, state)?;
-        let is_large = RequestHeader::BYTES + request.body.len() > self.settings.max_frame;
-        let reservation = if is_large {
-            Some(self.reserve_large_multi(id, request, write, cost, state, now)?)
-        } else {
-            None
-        };
+        let mut reservation = None;
+        if request.frame_len() > self.settings.max_frame {
+            self.large_multis.release_answered(&self.connections);
+            let reserved =
+                large_multi::reserve(write, request.frame_len(), cost, &self.settings, require(state)?);
+            reservation = Some(reserved.map_err(|why| self.refuse_large_multi(id, request, why, now))?);
+        }
         self.check_resources(id, write, cost, state)?;
         self.tenants.check_size(handle!(self, id), write, state)?;
         if let Some(action) = action {
@@ -140,21 +149,15 @@ impl Frontend {
     }
 
     #[cold]
-    fn reserve_large_multi(
+    fn refuse_large_multi(
         &mut self,
         id: ConnId,
         request: &ClientRequest<'_>,
-        write: &WriteRequest<'_>,
-        cost: Cost,
-        state: Option<&State>,
+        why: Oversize,
         now: MonoTime,
-    ) -> Result<Reservation, Stop> {
-        self.large_multis.release_answered(&self.connections);
-        let len = RequestHeader::BYTES + request.body.len();
-        large_multi::reserve(write, len, cost, &self.settings, require(state)?).map_err(|why| {
-            self.record_oversized(id, request.operation, &request.body, len, why, now);
-            Stop::Refuse(ErrorCode::BadArguments)
-        })
+    ) -> Stop {
+        self.record_oversized(id, request.operation, &request.body, request.frame_len(), why, now);
+        Stop::Refuse(ErrorCode::BadArguments)
     }
 
     #[inline]

@@ -24,6 +24,14 @@ pub(crate) struct Capacity {
     pub(crate) bytes: Option<u64>,
 }
 
+/// The memory that all frontends of this server have reserved for large multis.
+#[derive(Debug, Default)]
+pub(crate) struct MultiBytes {
+    pub(crate) decoding: Arc<AtomicU64>,
+    /// For those that are submitted, and not yet applied.
+    pub(crate) waiting: Arc<AtomicU64>,
+}
+
 /// The load and the capabilities of all servers. The core and the frontends of a server must share one instance.
 #[derive(Debug, Default)]
 pub struct EnsembleView {
@@ -31,8 +39,7 @@ pub struct EnsembleView {
     /// The oldest protocol version among the other members that are known, or 0 if there is none.
     oldest_version: AtomicU16,
     least_capacity: Mutex<Option<Capacity>>,
-    /// Bytes for the large multis that this server has submitted, and not yet applied.
-    reserved_for_multis: AtomicU64,
+    multi_bytes: MultiBytes,
     degradation: Mutex<Option<Degradation>>,
     service: Mutex<Arc<ServiceView>>,
     scheduling_delay_us: AtomicU64,
@@ -88,13 +95,8 @@ impl EnsembleView {
         *self.least_capacity.lock()
     }
 
-    /// Adds to the bytes for large multis, and returns their total.
-    pub(crate) fn reserve_for_multi(&self, bytes: u64) -> u64 {
-        self.reserved_for_multis.fetch_add(bytes, Ordering::Relaxed) + bytes
-    }
-
-    pub(crate) fn release_for_multi(&self, bytes: u64) {
-        self.reserved_for_multis.fetch_sub(bytes, Ordering::Relaxed);
+    pub(crate) fn multi_bytes(&self) -> &MultiBytes {
+        &self.multi_bytes
     }
 
     pub(crate) fn set_least_capacity(&self, capacity: Option<Capacity>) {

@@ -87,7 +87,7 @@ fn a_value_has_the_same_limit_inside_a_large_multi_and_on_its_own() {
 #[test]
 fn without_memory_a_large_multi_gets_the_error_that_keeps_the_session() {
     let shortages: [fn(&mut World); 3] = [
-        |world| world.room.headroom.store(8 * 50_000 - 1, Ordering::Relaxed),
+        |world| world.room.headroom.store(12 * 50_000 - 1, Ordering::Relaxed),
         |world| world.room.largest_write.store(200_000, Ordering::Relaxed),
         |world| world.set_memory(false),
     ];

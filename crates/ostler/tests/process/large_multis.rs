@@ -7,7 +7,7 @@ use ostler_wire::{AclEntry, Create, CreateForm};
 
 use crate::ensemble::Ensemble;
 use crate::ensemble_disks::compare;
-use crate::server::block_on;
+use crate::server::{block_on, wait_for};
 use crate::session_proxy::{SessionProxy, create};
 
 const CREATES: usize = 30_000;
@@ -35,6 +35,10 @@ fn they_succeed_directly_and_through_the_proxy_and_reach_a_server_that_was_down(
     ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.wait_until_all_serve();
     let follower = leader % 3 + 1;
+    // A member reports its memory on each new link, and the followers may serve before they have theirs.
+    wait_for("all links", || {
+        (1..=3).all(|id| ensemble.log(id).matches("peer connection established").count() >= 2)
+    });
     let proxy = SessionProxy::ready(&[1, 2, 3].map(|id| ensemble.address(id)), &[]);
     block_on(async {
         assert!(mutate(&proxy.connect().await.0, "/proxied").await);

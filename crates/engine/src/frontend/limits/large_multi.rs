@@ -5,6 +5,7 @@
 //! the error for a lack of memory.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ostler_tree::State;
 use ostler_types::{ServerId, WriteId};
@@ -16,12 +17,12 @@ use crate::frontend::connection::Connection;
 use crate::frontend::connection::connections::Connections;
 use crate::frontend::request::operation::Operation;
 use crate::frontend::request::write_request::{Step, WriteRequest};
-use crate::shared::ensemble_view::{Capacity, EnsembleView};
+use crate::shared::ensemble_view::Capacity;
 
 /// Copies of its bytes that a server holds at once for a write, whatever its operations are.
 const COPIES: u64 = 5;
-/// A multi is received only if the headroom is this many times its length.
-const HEADROOM_PER_BYTE: u64 = 8;
+/// A multi of the shortest operations takes this many times its length once it is decoded, which precedes the estimate of its cost.
+const DECODED_PER_BYTE: u64 = 12;
 
 /// The reason why a request is refused for its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,10 +66,25 @@ pub(in crate::frontend) fn admit_frame(
     match settings.max_frame_of(connection, operation) {
         limit if limit == settings.max_frame => Err(Oversize::Limit),
         limit if len > limit => Err(Oversize::MultiLimit),
-        _ if len as u64 > settings.admission.headroom() / HEADROOM_PER_BYTE => {
+        _ if DECODED_PER_BYTE * len as u64 > settings.admission.headroom() => {
             Err(Oversize::Memory(Some(settings.server)))
         }
         _ => Ok(()),
+    }
+}
+
+/// Reserves the memory for decoding a multi of `len` bytes.
+#[cold]
+pub(in crate::frontend) fn reserve_decoding(
+    len: usize,
+    settings: &FrontendSettings,
+) -> Result<Reservation, Oversize> {
+    let (reservation, total) =
+        Reservation::new(&settings.ensemble.multi_bytes().decoding, DECODED_PER_BYTE * len as u64);
+    if total <= settings.admission.headroom() {
+        Ok(reservation)
+    } else {
+        Err(Oversize::Memory(Some(settings.server)))
     }
 }
 
@@ -79,13 +95,20 @@ pub(in crate::frontend) struct LargeMultis(Vec<(WriteId, Reservation)>);
 /// The memory of one large multi, which counts for all frontends of the server until it is dropped.
 #[derive(Debug)]
 pub(in crate::frontend) struct Reservation {
-    ensemble: Arc<EnsembleView>,
+    total: Arc<AtomicU64>,
     bytes: u64,
+}
+
+impl Reservation {
+    /// Adds `bytes` to a total, and returns the new total too.
+    fn new(total: &Arc<AtomicU64>, bytes: u64) -> (Reservation, u64) {
+        (Reservation { total: total.clone(), bytes }, total.fetch_add(bytes, Ordering::Relaxed) + bytes)
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.ensemble.release_for_multi(self.bytes);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -129,10 +152,9 @@ pub(in crate::frontend) fn reserve(
         return Err(Oversize::Operation);
     }
     let FrontendSettings { admission, ensemble, server, .. } = settings;
-    let reservation = Reservation { ensemble: ensemble.clone(), bytes: cost.kept + len as u64 };
-    let waiting =
-        ensemble.reserve_for_multi(reservation.bytes) * state.membership().members.len().max(1) as u64;
-    let peak = waiting + cost.transient.max(COPIES * len as u64);
+    let (reservation, waiting) = Reservation::new(&ensemble.multi_bytes().waiting, cost.kept + len as u64);
+    let peak =
+        waiting * state.membership().members.len().max(1) as u64 + cost.transient.max(COPIES * len as u64);
     match ensemble.least_capacity() {
         Some(Capacity { server, bytes: None }) => Err(Oversize::Unreported(server)),
         Some(Capacity { server, bytes: Some(bytes) }) if state.footprint() + peak > bytes => {

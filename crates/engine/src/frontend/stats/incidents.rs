@@ -53,8 +53,7 @@ pub(in crate::frontend) fn large_write(
     now: MonoTime,
 ) {
     let (op, limit) = (request.operation.nearest(), settings.max_frame_of(connection, request.operation));
-    let (path, bytes) =
-        (first_path(op.code(), &request.body), ostler_wire::RequestHeader::BYTES + request.body.len());
+    let (path, bytes) = (first_path(op.code(), &request.body), request.frame_len());
     match op {
         OpCode::Multi | OpCode::SetAcl => {
             record_if_near(connection, settings, &LargePacket::new(op.code(), path, bytes), limit, now)

@@ -17,6 +17,8 @@ const MAX_CONNECT_REQUEST: usize = 1024;
 /// Length of a four-letter word. Only `stmk` has an argument, of 8 bytes.
 const WORD_BYTES: usize = 4;
 const WORD_WITH_ARGUMENT: (&[u8], usize) = (b"stmk", 12);
+/// The request with which a command finds out whether a port speaks HTTP. It is expected, so it must not cause a warning.
+const HTTP_PROBE: &[u8] = b"GET /api/v1/whoami ";
 
 /// Whether these first bytes are a four-letter word. Read as the length of a frame, four letters would be more than a
 /// gigabyte.
@@ -43,6 +45,10 @@ impl Frontend {
                 return None;
             }
             self.take_four_letter_word(id, rest.to_vec());
+            return Some(rest.len());
+        }
+        if rest.starts_with(HTTP_PROBE) {
+            self.close(id, ConnectionEnd::TextAnswered);
             return Some(rest.len());
         }
         if rest.starts_with(STATUS_REQUEST) {

@@ -187,6 +187,17 @@ fn a_first_frame_of_an_impossible_length_ends_the_connection() {
 }
 
 #[test]
+fn only_the_http_probe_of_a_command_is_no_bad_handshake() {
+    for (target, end) in [("/api/v1/whoami", ConnectionEnd::TextAnswered), ("/", ConnectionEnd::BadHandshake)]
+    {
+        let (mut frontend, _) = frontend();
+        let id = open(&mut frontend);
+        frontend.receive(id, format!("GET {target} HTTP/1.1\r\n\r\n").as_bytes(), START);
+        assert_eq!(frontend.end_of(id), Some(end));
+    }
+}
+
+#[test]
 fn a_server_that_takes_only_returning_clients_opens_no_session() {
     struct Returning;
     impl Admission for Returning {

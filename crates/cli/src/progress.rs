@@ -16,6 +16,8 @@ pub struct Progress {
     shown: Instant,
     /// Width of the current terminal line, which the next update must overwrite.
     width: usize,
+    /// The text of the last [`waits_for`](Self::waits_for) that was shown.
+    awaited: String,
 }
 
 impl Progress {
@@ -23,7 +25,13 @@ impl Progress {
     #[expect(clippy::new_without_default, reason = "construction starts a timer")]
     pub fn new() -> Progress {
         let now = Instant::now();
-        Progress { is_terminal: io::stderr().is_terminal(), begun: now, shown: now, width: 0 }
+        Progress {
+            is_terminal: io::stderr().is_terminal(),
+            begun: now,
+            shown: now,
+            width: 0,
+            awaited: String::new(),
+        }
     }
 
     /// Prints the progress, rate-limited.
@@ -35,6 +43,17 @@ impl Progress {
             if !self.is_terminal {
                 eprintln!();
             }
+        }
+    }
+
+    /// Like [`at`](Self::at), but only if `cause` is not the last one that was shown.
+    pub(crate) fn waits_for(&mut self, cause: &str) {
+        let before = self.shown;
+        if self.awaited != cause {
+            self.at(|| format!("waiting: {cause}"));
+        }
+        if self.shown != before {
+            cause.clone_into(&mut self.awaited);
         }
     }
 

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::Once;
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
@@ -178,7 +179,9 @@ async fn only_server(sockets: &[PathBuf], tcp: &[TcpSocket], choice: Choice) -> 
         return Err(LocalError::Several(servers.iter().map(LocalServer::address).collect()));
     }
     let Some(server) = servers.pop() else { return Ok(otherwise) };
-    eprintln!("note: using the server on this machine at {}", server.address());
+    // A command that waits looks for its server many times.
+    static NOTE: Once = Once::new();
+    NOTE.call_once(|| eprintln!("note: using the server on this machine at {}", server.address()));
     Ok(Found::Server(server))
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
         // The local server may still be starting.
         let (servers, access) = match target.words(time_limit).await {
             Err(error @ TargetError::Local(LocalError::NotRunning { .. })) if Instant::now() < until => {
-                progress.at(|| format!("waiting: {error}"));
+                progress.waits_for(&error.to_string());
                 sleep(RETRY_INTERVAL).await;
                 continue;
             }
@@ -47,7 +47,7 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
         if verdict.is_safe() || left.is_zero() {
             break verdict;
         }
-        progress.at(|| format!("waiting: {}", verdict.reasons[0].text));
+        progress.waits_for(&verdict.reasons[0].text);
         sleep(RETRY_INTERVAL.min(left)).await;
     };
     drop(progress);

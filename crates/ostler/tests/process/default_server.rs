@@ -72,6 +72,12 @@ fn it_depends_on_the_command_and_on_the_server() {
                 text(&output.stderr)
             );
         }
+        if settings.contains("clientPortAddress") {
+            std::fs::write(&config, "tickTime=soon").unwrap();
+            let refused = beside("upgrade-check --wait 3");
+            let notes = text(&refused.stderr).matches("note: using the server").count();
+            assert_eq!((refused.status.code(), notes), (Some(1), 1), "{refused:?}");
+        }
         let shell = beside("shell --wait 2 ls /");
         assert_eq!(
             shell.status.success().then(|| text(&shell.stderr).contains("super user")),

@@ -10,6 +10,10 @@ use crate::{KeeperOperation, Operation, Settings, State};
 
 /// The first sequence number that is reported. The remaining ones last 17 days at 100 creates a second.
 const HIGH_SEQUENCE_NUMBER: u32 = 2_000_000_000;
+/// The first block number that ClickHouse before 26.4 mishandles (`MAX_BLOCK_NUMBER`, ClickHouse #102243).
+const END_OF_BLOCK_NUMBERS: u32 = 1_000_000_000;
+/// The first block number that is reported. The remaining ones last 11 days at 100 inserts a second.
+const HIGH_BLOCK_NUMBER: u32 = 900_000_000;
 /// More changes of one counter than can be logged and not yet applied: their commands would take over a gigabyte of memory.
 const MAX_UNAPPLIED_CHANGES: i32 = 50_000_000;
 /// The expected version that matches every version.
@@ -48,9 +52,24 @@ impl State {
             Some((if path.is_empty() { "/".to_owned() } else { path }, (1_u32 << 31).saturating_sub(next)))
         })
     }
+
+    /// Returns the partitions of ClickHouse tables that have few block numbers left, each with that count.
+    pub fn block_shortages(&self) -> impl Iterator<Item = (String, u32)> {
+        self.tree.with_notable_counters().filter_map(|id| {
+            let next = self.tree.znodes.get(id).meta().cversion.cast_unsigned();
+            let path = (next >= HIGH_BLOCK_NUMBER).then(|| self.tree.znodes.path(id))?;
+            path.contains("/block_numbers/").then(|| (path, END_OF_BLOCK_NUMBERS.saturating_sub(next)))
+        })
+    }
 }
 
 impl Meta {
+    /// Whether a counter is high, or would be as a block number.
+    #[inline]
+    pub(crate) fn has_notable_counter(&self) -> bool {
+        self.cversion.cast_unsigned() >= HIGH_BLOCK_NUMBER || self.version.min(self.aversion) < ANY_VERSION
+    }
+
     /// Versions of -1 do not count, since `/zookeeper/config` has them.
     #[inline]
     pub(crate) fn has_high_counter(&self) -> bool {

@@ -27,7 +27,7 @@ pub(crate) struct Tree {
     ephemeral_count: usize,
     /// Containers and TTL znodes.
     cleanable: BTreeSet<ZnodeId>,
-    with_high_counters: BTreeSet<ZnodeId>,
+    with_notable_counters: BTreeSet<ZnodeId>,
     pub(crate) quotas: QuotaPaths,
     pub(crate) recounting: Recounting,
     pub(crate) tenants: Arc<Tenants>,
@@ -72,7 +72,7 @@ impl Tree {
             ephemerals: BTreeMap::new(),
             ephemeral_count: 0,
             cleanable: BTreeSet::new(),
-            with_high_counters: BTreeSet::new(),
+            with_notable_counters: BTreeSet::new(),
             quotas: QuotaPaths::default(),
             recounting: Recounting::default(),
             tenants: Arc::default(),
@@ -148,9 +148,14 @@ impl Tree {
         self.cleanable.range(from..).copied()
     }
 
+    /// The znodes that [have a notable counter](Meta::has_notable_counter).
+    pub(crate) fn with_notable_counters(&self) -> impl Iterator<Item = ZnodeId> {
+        self.with_notable_counters.iter().copied()
+    }
+
     /// The znodes that [have a high counter](Meta::has_high_counter).
     pub(crate) fn with_high_counters(&self) -> impl Iterator<Item = ZnodeId> {
-        self.with_high_counters.iter().copied()
+        self.with_notable_counters().filter(|&id| self.znodes.get(id).meta().has_high_counter())
     }
 
     #[inline]
@@ -180,7 +185,7 @@ impl Tree {
         self.totals.sums.add(self.sums_of(&meta, content));
         self.totals.data_size += (path.len() + data.map_or(0, <[u8]>::len)) as u64;
         self.register_owner(id, meta.owner);
-        self.track_counters(id, meta.has_high_counter());
+        self.track_counters(id, meta.has_notable_counter());
         self.remember(Undo::Insert { id });
         id
     }
@@ -232,7 +237,7 @@ impl Tree {
         self.totals.data_size = self.totals.data_size + data.map_or(0, <[u8]>::len) as u64 - old_len as u64;
         self.znodes.save_data(id);
         let data = self.znodes.edit(id, &self.acls, |znode| znode.set_data(meta, data, content));
-        self.track_counters(id, meta.has_high_counter());
+        self.track_counters(id, meta.has_notable_counter());
         self.remember(Undo::Data { id, meta: before, data });
     }
 
@@ -344,7 +349,7 @@ impl Tree {
             }
             Undo::Remove { id, znode } => {
                 self.register_owner(id, znode.owner());
-                self.track_counters(id, znode.meta().has_high_counter());
+                self.track_counters(id, znode.meta().has_notable_counter());
                 self.znodes.reinsert(id, znode.parent(), znode);
             }
             Undo::Meta { id, meta } => self.restore_meta(id, meta),
@@ -354,7 +359,7 @@ impl Tree {
                 self.acls.release(undone);
             }
             Undo::Data { id, meta, data } => {
-                self.track_counters(id, meta.has_high_counter());
+                self.track_counters(id, meta.has_notable_counter());
                 self.znodes.save_data(id);
                 self.znodes.edit(id, &self.acls, |znode| znode.restore_data(meta, data));
             }
@@ -372,13 +377,13 @@ impl Tree {
     }
 
     fn restore_meta(&mut self, id: ZnodeId, meta: Meta) {
-        self.track_counters(id, meta.has_high_counter());
+        self.track_counters(id, meta.has_notable_counter());
         let content = || unreachable!("a znode that is packed now was packed before");
         self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, content));
     }
 
     fn replace_meta(&mut self, id: ZnodeId, meta: Meta) {
-        self.track_counters(id, meta.has_high_counter());
+        self.track_counters(id, meta.has_notable_counter());
         let content = self.znodes.content(id);
         self.replace_sums(id, self.current_sums(id, |_| content), self.sums_of(&meta, content));
         self.znodes.edit(id, &self.acls, |znode| znode.set_meta(meta, || content));
@@ -404,11 +409,11 @@ impl Tree {
     }
 
     #[inline]
-    fn track_counters(&mut self, id: ZnodeId, is_high: bool) {
-        if is_high {
-            self.with_high_counters.insert(id);
-        } else if !self.with_high_counters.is_empty() {
-            self.with_high_counters.remove(&id);
+    fn track_counters(&mut self, id: ZnodeId, is_notable: bool) {
+        if is_notable {
+            self.with_notable_counters.insert(id);
+        } else if !self.with_notable_counters.is_empty() {
+            self.with_notable_counters.remove(&id);
         }
     }
 

@@ -27,7 +27,7 @@ struct Derived {
     /// Znodes that are not persistent.
     owned: Vec<(ZnodeId, Owner)>,
     quotas: Vec<String>,
-    with_high_counters: Vec<ZnodeId>,
+    with_notable_counters: Vec<ZnodeId>,
 }
 
 impl Tree {
@@ -40,8 +40,8 @@ impl Tree {
         for ranges in ranges.chunks(jobs_per_thread * executor.threads()) {
             let results = executor.map(ranges, |range| self.derive_range(range.clone()));
             for derived in results {
-                let Derived { contents, sums, data_size, owned, quotas, with_high_counters } = derived?;
-                self.with_high_counters.extend(with_high_counters);
+                let Derived { contents, sums, data_size, owned, quotas, with_notable_counters } = derived?;
+                self.with_notable_counters.extend(with_notable_counters);
                 contents.into_iter().for_each(|(id, content)| self.znodes.set_content(id, content));
                 self.totals.sums.add(sums);
                 self.totals.data_size += data_size;
@@ -66,8 +66,8 @@ impl Tree {
             if meta.owner != Owner::Persistent {
                 derived.owned.push((id, meta.owner));
             }
-            if meta.has_high_counter() {
-                derived.with_high_counters.push(id);
+            if meta.has_notable_counter() {
+                derived.with_notable_counters.push(id);
             }
             if path.starts_with(QUOTA_ROOT.as_bytes())
                 && let Some(QuotaNode::Limits(subtree)) = QuotaNode::at(utf8(path))

@@ -126,6 +126,24 @@ fn reports_follow_rollbacks_and_deletes() {
 }
 
 #[test]
+fn block_numbers_are_reported_early_and_need_no_feature_level() {
+    const PARTITION: &str = "/block_numbers/all";
+    let mut importer = Importer::of_new_server(7);
+    importer.open_session(SESSION, 10_000, [0; 32]);
+    for (path, cversion) in [("/p", 950_000_000), ("/block_numbers", 950_000_000), (PARTITION, 899_999_999)] {
+        importer.znode(path, None, -1, &StoredStat { cversion, ..StoredStat::default() }).unwrap();
+    }
+    let mut state = importer.finish(Stamp { zxid: Zxid(1), time_ms: 1 }).unwrap().state;
+    assert_eq!(state.block_shortages().count(), 0);
+    write(&mut state, create("/block_numbers/all/block-", 2)).unwrap();
+    assert_eq!(Vec::from_iter(state.block_shortages()), [(PARTITION.to_owned(), 100_000_000)]);
+    assert_eq!((state.has_high_counters(), reported(&state)), (false, None));
+    write(&mut state, Operation::Keeper(KeeperOperation::RemoveRecursive { path: PARTITION, limit: 9 }))
+        .unwrap();
+    assert_eq!(state.block_shortages().count(), 0);
+}
+
+#[test]
 fn versions_skip_minus_one_except_in_old_logs() {
     for (level, version, next) in [
         (Settings::BOUNDED_COUNTERS, -2, 0),

@@ -5,6 +5,7 @@ mod line;
 #[cfg(test)]
 mod tests;
 mod trend;
+mod urgency;
 
 use ostler_diagnosis::counted;
 use ostler_diagnosis::health::sentence;
@@ -12,9 +13,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::kind::LimitKind;
 pub use self::trend::Trends;
+pub use self::urgency::rank_notes;
 
 /// Maximum number of entries of one kind.
 pub const PER_KIND: usize = 10;
+/// Servers compute the time that is left of one certificate up to this many seconds apart.
+const SAME_EXPIRY_S: u64 = 5;
 
 /// Whatever comes near a limit.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -90,6 +94,8 @@ impl Limit {
             LimitKind::SequenceNumbers => {
                 format!("{znode} has {} left", counted(left as usize, "sequence number"))
             }
+            LimitKind::BlockNumbers if left == 0 => format!("{znode} has passed block number 999,999,999"),
+            LimitKind::BlockNumbers => format!("{znode} has {} left", counted(left as usize, "block number")),
             LimitKind::Xids => format!("{session} has {} left", counted(left as usize, "xid")),
             LimitKind::ValueSize => format!("the value of {znode} is {size}"),
             LimitKind::ListSize => format!("the list of the children of {znode} is {size}"),
@@ -115,6 +121,48 @@ impl Limit {
         }
     }
 
+    /// Returns the most telling name of the subject.
+    pub fn name(&self) -> Option<&str> {
+        let Subject { path, session, client, identity } = &self.subject;
+        [path, identity, client, session].into_iter().find_map(Option::as_deref)
+    }
+
+    /// Returns what is left and the time, in a few words.
+    pub fn margin(&self) -> String {
+        let margin = match (self.kind, self.left) {
+            (LimitKind::OldPassword, _) => "still in use".to_owned(),
+            (LimitKind::BlockNumbers, 0) => "past 999,999,999".to_owned(),
+            (LimitKind::SequenceNumbers | LimitKind::Xids, 0) => "used up".to_owned(),
+            (LimitKind::BlockNumbers | LimitKind::SequenceNumbers | LimitKind::Xids, left) => {
+                format!("{left} left")
+            }
+            (LimitKind::ValueSize | LimitKind::ListSize | LimitKind::RequestSize, 0) => {
+                "too large".to_owned()
+            }
+            (LimitKind::ValueSize | LimitKind::ListSize | LimitKind::RequestSize, left) => {
+                format!("{left} bytes left")
+            }
+            (LimitKind::Silence, left) => format!("{left} ms were left"),
+            (LimitKind::ClientCertificate, 0) => return "expired or not trusted".to_owned(),
+            (LimitKind::AuthorityCertificate | LimitKind::ServerCertificate, 0) => {
+                return "expired".to_owned();
+            }
+            (
+                LimitKind::AuthorityCertificate | LimitKind::ServerCertificate | LimitKind::ClientCertificate,
+                left,
+            ) => {
+                return format!("expires in {}", duration(left));
+            }
+        };
+        self.seconds_left.map(|seconds| format!("{margin}, about {}", duration(seconds))).unwrap_or(margin)
+    }
+
+    /// Returns the part of the subject that is equal on all servers, and over time. A certificate outlasts its connections.
+    pub fn lasting_subject(&self) -> Subject {
+        let client = self.subject.client.clone().filter(|_| self.kind != LimitKind::ClientCertificate);
+        Subject { client, ..self.subject.clone() }
+    }
+
     pub fn described(self, servers: Vec<i64>) -> Described {
         let (text, remedy, is_redacted) =
             (sentence(&self.clause()), self.kind.note().advice(), self.is_redacted());
@@ -130,37 +178,41 @@ impl Limit {
     }
 }
 
-/// Joins the lists of several servers: each subject once with its servers, by kind, the most urgent first.
+/// Joins the lists of several servers: each subject once with its servers, by kind. The kinds, and the entries of each, begin with the
+/// most urgent.
 pub fn merge<S: Ord>(entries: impl IntoIterator<Item = (Limit, S)>) -> Vec<(Limit, Vec<S>)> {
     let mut entries = Vec::from_iter(entries);
-    // Whatever is still growing comes before what is closer to its limit but stands still.
-    let time = |limit: &Limit| if limit.left == 0 { 0 } else { limit.seconds_left.unwrap_or(u64::MAX) };
-    entries.sort_by(|(one, _), (other, _)| {
-        (one.kind, time(one), one.left, &one.subject).cmp(&(
-            other.kind,
-            time(other),
-            other.left,
-            &other.subject,
-        ))
+    // The end of its sequence numbers stops a partition with any release of ClickHouse.
+    let ending = entries.iter().filter(|(limit, _)| limit.kind == LimitKind::SequenceNumbers);
+    let ending = Vec::from_iter(ending.filter_map(|(limit, _)| limit.subject.path.clone()));
+    entries.retain(|(Limit { kind, subject, .. }, _)| {
+        *kind != LimitKind::BlockNumbers || subject.path.as_ref().is_none_or(|path| !ending.contains(path))
     });
-    let mut merged: Vec<(Limit, Vec<S>)> = Vec::new();
+    entries.sort_by_cached_key(|(limit, _)| (limit.urgency(), limit.left, limit.subject.clone()));
+    let mut kinds: Vec<Vec<(Limit, Vec<S>)>> = Vec::new();
     for (limit, server) in entries {
-        let first = merged.partition_point(|(known, _)| known.kind < limit.kind);
-        // Without names, the znodes of different servers match by their rank.
-        let is_same = |(known, servers): &(Limit, Vec<S>)| {
-            known.subject == limit.subject
-                && (!limit.is_redacted() || limit.kind.is_of_znode() && !servers.contains(&server))
+        let Some(merged) = kinds.iter_mut().find(|merged| merged[0].0.kind == limit.kind) else {
+            kinds.push(vec![(limit, vec![server])]);
+            continue;
         };
-        if let Some(at) = merged[first..].iter().position(is_same) {
-            let servers = &mut merged[first + at].1;
+        let is_certificate = limit.kind == LimitKind::ClientCertificate;
+        // Without names, the znodes and certificates of different servers match by their rank.
+        let is_same = |(known, servers): &(Limit, Vec<S>)| {
+            known.lasting_subject() == limit.lasting_subject()
+                && (!is_certificate || known.left.abs_diff(limit.left) <= SAME_EXPIRY_S)
+                && (!limit.is_redacted()
+                    || (limit.kind.is_of_znode() || is_certificate) && !servers.contains(&server))
+        };
+        if let Some(at) = merged.iter().position(is_same) {
+            let servers = &mut merged[at].1;
             if let Err(at) = servers.binary_search(&server) {
                 servers.insert(at, server);
             }
-        } else if merged.len() - first < PER_KIND {
+        } else if merged.len() < PER_KIND {
             merged.push((limit, vec![server]));
         }
     }
-    merged
+    kinds.into_iter().flatten().collect()
 }
 
 /// Formats a duration in its largest unit of which there are at least two.

@@ -1,4 +1,4 @@
-//! Health assessment of an ensemble: its problems, most severe first. The console and the CLI both show these messages.
+//! Health assessment of an ensemble: its problems, the most urgent first. The console and the CLI both show these messages.
 
 mod availability;
 #[doc(hidden)]
@@ -6,7 +6,11 @@ pub mod line_text;
 #[doc(hidden)]
 pub mod note;
 #[doc(hidden)]
+pub mod ranking;
+#[doc(hidden)]
 pub mod reason;
+#[doc(hidden)]
+pub mod urgency;
 pub(crate) mod wording;
 
 use std::fmt;
@@ -283,40 +287,6 @@ pub fn sentence(clause: &str) -> String {
     }
 }
 
-/// Converts the selected notes of all servers to problems, and reports each condition once.
-fn noted_problems(
-    servers: &[Server],
-    notes: &[Vec<Note>],
-    is_selected: impl Fn(&Note) -> bool,
-) -> Vec<Problem> {
-    let all =
-        || servers.iter().zip(notes).flat_map(|(server, notes)| notes.iter().map(move |note| (server, note)));
-    // The server that is the cause reports the condition itself.
-    let is_echo = |server: &Server, note: &Note| {
-        let cause = note.caused_by.map(Name::Number).filter(|cause| *cause != server.name);
-        all().any(|(other, own)| Some(&other.name) == cause.as_ref() && own.kind == note.kind)
-    };
-    let mut own: Vec<(&Note, Vec<&Server>)> = Vec::new();
-    for (server, note) in
-        all().filter(|(server, note)| note.class <= Class::Warning && !is_echo(server, note))
-    {
-        match own.iter_mut().find(|(known, _)| known.is_same(note)) {
-            Some((_, alike)) => alike.push(server),
-            None => own.push((note, vec![server])),
-        }
-    }
-    let own = own.into_iter().filter(|(note, _)| is_selected(note)).map(|(note, alike)| {
-        let text = sentence(&format!("{}: {}", named(&alike), note.finding()));
-        let problem = alike[0].problem(note.severity, text, note.advice());
-        Problem { server: problem.server.filter(|_| alike.len() == 1), ..problem }
-    });
-    // A leader that has lost its quorum receives no heartbeats, which says nothing about the clients.
-    let of_sessions = all().filter(|(server, note)| {
-        note.class == Class::Sessions && is_selected(note) && matches!(server.service, Service::Full { .. })
-    });
-    own.chain(of_sessions.filter_map(|(server, note)| note.problem(server))).collect()
-}
-
 impl Health {
     /// Assesses `servers`. `me` names the host or server that queried them.
     pub fn of(servers: &[Server], scope: Scope, me: &str) -> Health {
@@ -328,18 +298,8 @@ impl Health {
     #[doc(hidden)]
     pub fn with_notes(servers: &[Server], notes: &[Vec<Note>], scope: Scope, me: &str) -> Health {
         let is_alone = servers.len() == 1;
-        let mut problems = match servers {
-            [alone] => alone.outage(true, me).into_iter().collect(),
-            _ => availability::problems(servers, scope, me),
-        };
-        // A limit can be near for weeks, and must not take the summary from a present problem.
-        let is_limit = |note: &Note| {
-            matches!(note.kind, note::Kind::Limit | note::Kind::SequenceNumbers | note::Kind::Certificate)
-        };
-        problems.extend(noted_problems(servers, notes, |note| !is_limit(note)));
-        problems.extend(lagging(servers));
-        problems.extend(noted_problems(servers, notes, is_limit));
-        problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
+        let ranked = ranking::problems(servers, notes, scope, me);
+        let problems = Vec::from_iter(ranked.into_iter().map(|ranked| ranked.problem));
         let number = servers.len();
         // A subset of the servers is not enough to call the ensemble healthy.
         let healthy = match (is_alone, scope) {

@@ -62,6 +62,9 @@ impl LimitWatch {
                 .sequence_shortages()
                 .map(|(path, left)| of_znode(LimitKind::SequenceNumbers, path, left.into())),
         );
+        found.extend(
+            state.block_shortages().map(|(path, left)| of_znode(LimitKind::BlockNumbers, path, left.into())),
+        );
         found.extend(server.recorder.margins(&state, now).into_iter().map(|(kind, margin)| {
             let kind = match kind {
                 MarginKind::Xids => LimitKind::Xids,

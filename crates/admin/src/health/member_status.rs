@@ -1,5 +1,6 @@
 //! The status that each server reports about itself for the overview.
 
+use ostler_analysis::limits::{Limit, rank_notes};
 use ostler_diagnosis::health::note::{self, Note};
 use ostler_diagnosis::health::reason::Reason;
 use ostler_diagnosis::health::{Name, Notes, Server, Service};
@@ -113,7 +114,13 @@ impl MemberStatus {
     }
 
     pub(super) fn notes(&self) -> Vec<Note> {
-        note::from_lines(&self.notes)
+        let mut notes = note::from_lines(&self.notes);
+        rank_notes(&mut notes, &self.limits());
+        notes
+    }
+
+    pub(super) fn limits(&self) -> Vec<Limit> {
+        self.limits.iter().filter_map(|limit| Limit::deserialize(limit).ok()).collect()
     }
 
     /// Converts this status, without its [notes](Self::notes), to the input of the health evaluation.

@@ -1,10 +1,12 @@
 //! Failures and warnings that the server reports about itself.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use ostler_analysis::limits::duration;
 use ostler_diagnosis::health::note::{Class, Kind, Note};
 use ostler_diagnosis::health::reason::Reason;
+use ostler_diagnosis::health::urgency::Urgency;
 use ostler_diagnosis::health::{DRAINED, Level, MEMBERS_CHANGE};
 use ostler_engine::Presence;
 use ostler_platform::clock;
@@ -68,6 +70,7 @@ fn notes(metrics: &Metrics) -> Vec<Note> {
     notes.extend(session_notes(metrics));
     let is_changing = metrics.sources.state.membership().pending.is_some();
     notes.extend(is_changing.then(|| Note::new(Kind::MembershipChange, MEMBERS_CHANGE, "")));
+    notes.sort_by_key(|note| (Reverse(note.severity), note.urgency));
     notes
 }
 
@@ -101,8 +104,9 @@ pub(crate) fn low_memory(metrics: &Metrics) -> Option<Note> {
 
 pub(crate) fn full_disk(metrics: &Metrics) -> Option<Note> {
     let (directory, time) = metrics.sources.space.full_first()?;
-    (time < DISK_FULL_HORIZON).then(|| {
-        Note::new(
+    (time < DISK_FULL_HORIZON).then(|| Note {
+        urgency: Urgency::of(Kind::DiskFilling, Some(time.as_secs())),
+        ..Note::new(
             Kind::DiskFilling,
             format!("the disk of {directory} will be full in about {}", duration(time.as_secs())),
             "free space, enlarge it, or set autopurge.purgeInterval if old snapshots fill it",

@@ -13,7 +13,7 @@ use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
 use ostler_types::Zxid;
 use parking_lot::Mutex;
-use serde::{Deserialize as _, Serialize};
+use serde::Serialize;
 
 use super::member_status::MemberStatus;
 use super::notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
@@ -236,9 +236,11 @@ impl Overview {
             },
             survival,
             links,
-            limits: limits::merge(answers.iter().flat_map(|status| {
-                status.limits.iter().filter_map(|it| Some((Limit::deserialize(it).ok()?, status.server)))
-            })),
+            limits: limits::merge(
+                answers
+                    .iter()
+                    .flat_map(|status| status.limits().into_iter().map(|limit| (limit, status.server))),
+            ),
             rates: rates(&answers),
             totals: totals(server, &answers),
             backup: backup(&answers),

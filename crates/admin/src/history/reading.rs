@@ -73,7 +73,7 @@ fn alarms(metrics: &Metrics) -> Vec<Alarm> {
     let warnings =
         [(AlarmKind::MemoryLow, low_memory(metrics)), (AlarmKind::DiskFilling, full_disk(metrics))];
     let warnings = warnings.into_iter().filter_map(|(kind, note)| Some((kind, note?)));
-    let alarm = |(kind, note): (AlarmKind, Note)| Alarm { kind, text: note.condition, remedy: note.remedy };
+    let alarm = |(kind, note): (AlarmKind, Note)| Alarm { kind, text: note.condition(), remedy: note.remedy };
     let backups = metrics.backups().and_then(|backups| backups.failure()).map(|text| Alarm {
         kind: AlarmKind::BackupsFail,
         text,

@@ -1,6 +1,6 @@
 //! The latest results of the checks that warn of a later failure, and their metrics.
 
-use ostler_analysis::limits::Limit;
+use ostler_analysis::limits::{Limit, rank_notes};
 use ostler_diagnosis::events::{Notice, NoticeKind};
 use ostler_diagnosis::health::note::{Kind, Note};
 use ostler_platform::tls::Certificates;
@@ -15,13 +15,17 @@ const EVENTS_PER_KIND: usize = 3;
 pub(super) struct Outlook {
     /// By kind, the most urgent first.
     limits: Vec<Limit>,
-    /// The problems with the files and settings.
-    configuration: Vec<Note>,
+    /// The problems with the files and settings, grouped by their cause.
+    configuration: Vec<Vec<Note>>,
 }
 
 impl Outlook {
     fn by_kind(&self) -> impl Iterator<Item = &[Limit]> {
         self.limits.chunk_by(|one, other| one.kind == other.kind)
+    }
+
+    fn configuration_notes(&self) -> Vec<Note> {
+        self.configuration.iter().filter_map(|notes| Note::joined(notes)).collect()
     }
 }
 
@@ -38,19 +42,19 @@ impl Metrics {
         self.outlook.lock().limits = limits;
     }
 
-    /// Returns the previous notes.
-    pub(crate) fn set_configuration_notes(&self, notes: Vec<Note>) -> Vec<Note> {
-        std::mem::replace(&mut self.outlook.lock().configuration, notes)
+    /// Returns the previous notes and the new ones, one for each cause.
+    pub(crate) fn set_configuration_notes(&self, by_cause: Vec<Vec<Note>>) -> [Vec<Note>; 2] {
+        let mut outlook = self.outlook.lock();
+        let before = outlook.configuration_notes();
+        outlook.configuration = by_cause;
+        [before, outlook.configuration_notes()]
     }
 
     pub(crate) fn outlook_notes(&self) -> Vec<Note> {
         let outlook = self.outlook.lock();
-        outlook
-            .configuration
-            .iter()
-            .cloned()
-            .chain(outlook.by_kind().map(|limits| limits[0].kind.note()))
-            .collect()
+        let mut notes = outlook.configuration_notes();
+        rank_notes(&mut notes, &outlook.limits);
+        notes
     }
 
     /// Returns the end of `srvr`.
@@ -84,27 +88,26 @@ impl Metrics {
         let limits =
             outlook.by_kind().flat_map(|limits| limits.iter().take(EVENTS_PER_KIND)).map(|limit| Notice {
                 kind: NoticeKind::Limit,
-                subject: serde_json::json!((limit.kind, &limit.subject)).to_string(),
+                subject: serde_json::json!((limit.kind, limit.lasting_subject())).to_string(),
                 text: limit.clause(),
                 public_text: limit.redacted().clause(),
                 remedy: limit.kind.note().remedy,
             });
-        let configuration = outlook.configuration.iter().map(|note| {
-            let [subject, text, public_text] = std::array::from_fn(|_| note.condition.clone());
-            Notice {
-                kind: NoticeKind::Configuration,
-                subject,
-                text,
-                public_text,
-                remedy: note.remedy.clone(),
-            }
+        let configuration = outlook.configuration_notes().into_iter().map(|note| Notice {
+            kind: NoticeKind::Configuration,
+            text: note.condition(),
+            public_text: note.condition(),
+            // The event lasts while the effects of its cause change.
+            subject: if note.cause.is_empty() { note.condition() } else { note.cause },
+            remedy: note.remedy,
         });
         limits.chain(configuration).chain(denials).collect()
     }
 
     pub(super) fn outlook_rows(&self) -> [Metric; 7] {
         let (denied, outlook) = (self.sources.recorder.denied_total(), self.outlook.lock());
-        let count = |kind| outlook.configuration.iter().filter(|note| note.kind == kind).count() as u64;
+        let count =
+            |kind| outlook.configuration.iter().flatten().filter(|note| note.kind == kind).count() as u64;
         let by_kind = |name, help, of: fn(&[Limit]) -> Option<u64>| {
             let values = outlook
                 .by_kind()

@@ -133,7 +133,7 @@ mod tests {
         });
         let conditions: Vec<_> = differences(&serde_json::from_value(all).unwrap())
             .into_iter()
-            .map(|note| note.condition)
+            .map(|note| note.condition())
             .collect();
         assert_eq!(
             conditions,

@@ -9,6 +9,7 @@ mod host;
 mod peers;
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -106,7 +107,8 @@ impl NextStart {
         } else if files.members_differ_since.get_or_insert_with(Instant::now).elapsed() >= RELOAD_TIME {
             notes.extend(differences);
         }
-        let before = server.metrics.set_configuration_notes(notes.clone());
+        let by_cause = by_cause(notes, &StartFiles::paths(&files.config));
+        let [before, notes] = server.metrics.set_configuration_notes(by_cause);
         // A failed reload is logged where it happens.
         for note in notes.iter().filter(|note| note.kind != Kind::ReloadFailed && !before.contains(note)) {
             tracing::warn!("{note}");
@@ -183,6 +185,28 @@ fn problems(
     (Vec::from_iter(problem), round)
 }
 
+/// Groups the notes. A file that cannot be reloaded usually prevents the next start too, although the two messages may differ.
+fn by_cause(notes: Vec<Note>, files: &[PathBuf]) -> Vec<Vec<Note>> {
+    let is_of_file = |note: &Note| matches!(note.kind, Kind::NextStart | Kind::ReloadFailed);
+    let file = |note: &Note| {
+        let named = files.iter().filter_map(|file| file.to_str()).filter(|file| note.cause.contains(file));
+        named.max_by_key(|file| file.len())
+    };
+    let mut groups: Vec<Vec<Note>> = Vec::new();
+    for note in notes {
+        let is_same = |known: &Note| {
+            is_of_file(known)
+                && is_of_file(&note)
+                && (known.cause.ends_with(&note.cause) || file(known).is_some() && file(known) == file(&note))
+        };
+        match groups.iter_mut().find(|group| is_same(&group[0])) {
+            Some(group) => group.push(note),
+            None => groups.push(vec![note]),
+        }
+    }
+    groups
+}
+
 /// Returns a note on one line and of limited length. `reason` may come from an error message, which has neither property.
 fn note(kind: Kind, subject: &str, reason: &Reason) -> Note {
     let line = |text: &str, bytes| {
@@ -207,5 +231,24 @@ mod tests {
         assert_eq!(shown("no key; remedy: add one; restart."), "it fails: no key; add one; restart");
         let cause = "x".repeat(MAX_REASON_BYTES - 5);
         assert_eq!(shown(&format!("{cause}; cut here")), format!("it fails: {cause}; cut"));
+    }
+
+    #[test]
+    fn a_damaged_file_is_one_note() {
+        let notes = [
+            (Kind::NextStart, "it could not start", "/keys: is cut off"),
+            (Kind::ReloadFailed, "it keeps its keys", "/keys: is cut off"),
+            (Kind::ReloadFailed, "it keeps its keys", "the end of /keys is missing"),
+            (Kind::ReloadFailed, "it keeps its users", "/keys.jaas: is cut off"),
+        ];
+        let notes = notes.map(|(kind, subject, cause)| note(kind, subject, &Reason::new(cause, "")));
+        let groups = by_cause(notes.to_vec(), &["/keys".into(), "/keys.jaas".into()]);
+        assert_eq!(
+            Vec::from_iter(groups.iter().map(|notes| Note::joined(notes).unwrap().condition())),
+            [
+                "it could not start, and it keeps its keys: /keys: is cut off",
+                "it keeps its users: /keys.jaas: is cut off"
+            ]
+        );
     }
 }

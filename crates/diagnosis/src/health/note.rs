@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::reason::Reason;
+use super::urgency::Urgency;
 use super::{Level, Notes, Problem, Server, wording};
 
 /// Starts the line of `srvr` that has a [tag](Note::tag) for each of the following notes.
@@ -85,8 +86,11 @@ pub struct Note {
     pub kind: Kind,
     pub severity: Level,
     pub class: Class,
-    /// A clause without a semicolon. Servers with the same problem report the same one.
-    pub condition: String,
+    pub urgency: Urgency,
+    /// What is affected, as a clause that can stand alone: `writes are refused`.
+    pub subject: String,
+    /// A clause, or empty if the subject says it all.
+    pub cause: String,
     /// This server's measurements of [slow requests](Kind::SlowRequests). Empty for other kinds.
     pub figures: String,
     /// A clause, or empty.
@@ -96,15 +100,19 @@ pub struct Note {
 }
 
 impl Note {
-    /// Returns a note with the usual class and severity of its kind.
+    /// Returns a note with the usual class, severity and urgency of its kind. `condition` is `subject` or `subject: cause`, as all
+    /// releases send it.
     pub fn new(kind: Kind, condition: impl AsRef<str>, remedy: impl Into<String>) -> Note {
         let (_, _, class, severity) = KINDS[kind as usize];
         let condition = condition.as_ref().replace("; ", ", ");
+        let (subject, cause) = condition.split_once(": ").unwrap_or((&condition, ""));
         Note {
             kind,
             severity,
             class,
-            condition,
+            urgency: Urgency::of(kind, None),
+            subject: subject.to_owned(),
+            cause: cause.to_owned(),
             figures: String::new(),
             remedy: remedy.into(),
             caused_by: None,
@@ -115,6 +123,14 @@ impl Note {
         Note::new(kind, cause, remedy)
     }
 
+    /// Returns the first of `notes`, which have one cause, with the subjects of all.
+    pub fn joined(notes: &[Note]) -> Option<Note> {
+        let is_new = |at: usize| notes[..at].iter().all(|earlier| earlier.subject != notes[at].subject);
+        let subjects =
+            Vec::from_iter((0..notes.len()).filter(|&at| is_new(at)).map(|at| &*notes[at].subject));
+        Some(Note { subject: subjects.join(", and "), ..notes.first()?.clone() })
+    }
+
     /// Reads a note that another process has [displayed](fmt::Display) as `message`.
     pub(super) fn with_message(kind: Kind, message: &str) -> Note {
         let Reason { cause: finding, remedy } = Reason::parse(message);
@@ -123,11 +139,16 @@ impl Note {
         Note { figures: figures.to_owned(), ..Note::new(kind, condition, remedy) }
     }
 
+    /// Returns the subject and the cause, without a semicolon. Servers with the same problem report the same condition.
+    pub fn condition(&self) -> String {
+        if self.cause.is_empty() { self.subject.clone() } else { format!("{}: {}", self.subject, self.cause) }
+    }
+
     /// Returns the condition with its figures.
     pub fn finding(&self) -> String {
         match self.figures.is_empty() {
-            true => self.condition.clone(),
-            false => format!("{} ({})", self.condition, self.figures),
+            true => self.condition(),
+            false => format!("{} ({})", self.condition(), self.figures),
         }
     }
 
@@ -161,13 +182,19 @@ impl Note {
 
     /// Whether two servers report the same problem. The kind does not count, since an earlier release does not report it.
     pub(super) fn is_same(&self, other: &Note) -> bool {
-        self.condition == other.condition && (self.kind == Kind::SlowRequests || self.remedy == other.remedy)
+        (&self.subject, &self.cause) == (&other.subject, &other.cause)
+            && (self.kind == Kind::SlowRequests || self.remedy == other.remedy)
     }
 
-    /// Formats the values that the text does not have: `creates_refused/critical`, with `/3` if server 3 is the cause.
+    /// Formats the values that the text does not have: `creates_refused/critical`, with `/3` if server 3 is the cause, or
+    /// with `//3600` if a disk is full in that many seconds. The times of limits are in their own lines.
     fn tag(&self) -> String {
-        let cause = self.caused_by.map(|server| format!("/{server}")).unwrap_or_default();
-        format!("{}/{}{cause}", KINDS[self.kind as usize].1, LEVELS[self.severity as usize].1)
+        let more = match (self.caused_by, self.urgency.seconds_left()) {
+            (Some(server), _) => format!("/{server}"),
+            (None, Some(seconds)) if self.kind == Kind::DiskFilling => format!("//{seconds}"),
+            (None, _) => String::new(),
+        };
+        format!("{}/{}{more}", KINDS[self.kind as usize].1, LEVELS[self.severity as usize].1)
     }
 
     fn with_tag(tag: &str, class: Class, message: &str) -> Note {
@@ -176,7 +203,8 @@ impl Note {
         let kind = KINDS.iter().find(|row| Some(row.1) == kind).map_or(Kind::Other, |row| row.0);
         let severity = LEVELS.iter().find(|row| Some(row.1) == severity).map_or(Level::Warning, |row| row.0);
         let caused_by = cause.and_then(|server| server.parse().ok());
-        Note { class, severity, caused_by, ..Note::with_message(kind, message) }
+        let urgency = Urgency::of(kind, parts.next().and_then(|seconds| seconds.parse().ok()));
+        Note { class, severity, urgency, caused_by, ..Note::with_message(kind, message) }
     }
 }
 
@@ -293,5 +321,13 @@ mod tests {
         );
         let levels = health.problems.iter().map(|problem| problem.level);
         assert_eq!(Vec::from_iter(levels), [Level::Critical, Level::Warning]);
+    }
+
+    #[test]
+    fn a_filling_disk_keeps_its_time_in_srvr() {
+        let note = Note::new(Kind::DiskFilling, "it fills", "");
+        let notes = [Note { urgency: Urgency::of(Kind::DiskFilling, Some(3_600)), ..note }];
+        assert!(to_lines(&notes).starts_with("Note kinds: disk_filling/warning//3600\n"));
+        assert_eq!(from_lines(&to_lines(&notes)), notes);
     }
 }

@@ -1,4 +1,4 @@
-//! The cause of a problem, and its remedy. A [`Note`](super::note::Note) adds the kind, the severity and the server at fault.
+//! The cause of a problem, and its remedy. A [`Note`](super::note::Note) adds the kind, the subject, the severity and the server at fault.
 
 use std::fmt;
 

@@ -40,5 +40,5 @@ pub(super) fn note(class: Class, text: &str) -> Note {
 /// Release 0.4.0 does not report the progress of its disk, but warns of one that is slower than the quorum's. It gives the duration
 /// of a log write in `s` from one second on, and in `ms` below.
 pub(crate) fn warns_of_stalled_disk(notes: &[Note]) -> bool {
-    notes.iter().any(|note| note.kind == Kind::SlowDisk && note.condition.ends_with(" s)"))
+    notes.iter().any(|note| note.kind == Kind::SlowDisk && note.condition().ends_with(" s)"))
 }

@@ -70,6 +70,8 @@ fn a_bad_renewal_is_not_used_and_a_new_authority_is_once_all_trust_it() {
         }
         assert_refused(&ensemble, 1, reason);
         ensemble.wait_for_report(1, RELOAD_FAILED, true);
+        let report = ensemble.word(1, "srvr");
+        assert!(report.contains("next_start/") && !report.contains("reload_failed/"), "{report}");
     }
     // Its new links show which certificates the others present.
     restart_when_allowed(&mut ensemble, 3);

@@ -1,5 +1,8 @@
 //! Finds the certificates that expire soon.
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use ostler_analysis::limits::{Limit, LimitKind, Subject};
@@ -9,18 +12,26 @@ use ostler_tls::CertificateInfo;
 
 const LONGEST_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 
-pub(super) fn expiring(certificates: &Certificates, now: SystemTime) -> Vec<Limit> {
+pub(super) fn expiring(
+    certificates: &Certificates,
+    has_proxy: impl Fn(IpAddr) -> bool,
+    now: SystemTime,
+) -> Vec<Limit> {
     let mut found = Vec::new();
     for keys in certificates.all() {
         found.extend(of_path(&keys.current().path, None, now));
         // Other servers report their certificates themselves.
-        for certificate in keys.presented().iter().filter(|_| keys.audience != Audience::Servers) {
-            if let Some(assessment) = certificate.assessment() {
-                found.extend(of_path(
-                    &assessment.path,
-                    Some((canonical(certificate.peer()), assessment.is_refused)),
-                    now,
-                ));
+        let mut presented = if keys.audience == Audience::Servers { Vec::new() } else { keys.presented() };
+        presented.sort_by_cached_key(|certificate| Reverse(certificate.last_presented()));
+        let mut newer = HashSet::new();
+        for certificate in presented {
+            let (Some(assessment), peer) = (certificate.assessment(), canonical(certificate.peer())) else {
+                continue;
+            };
+            // A proxy keeps its connections after a renewal, and opens all further ones with its newest certificate.
+            let holder = (peer.ip(), assessment.path.first().map(|own| own.subject.clone()));
+            if newer.insert(holder) || !has_proxy(peer.ip()) {
+                found.extend(of_path(&assessment.path, Some((peer, assessment.is_refused)), now));
             }
         }
     }
@@ -30,7 +41,7 @@ pub(super) fn expiring(certificates: &Certificates, now: SystemTime) -> Vec<Limi
 /// `client` has the address of a client, and whether its next handshake would fail.
 fn of_path(
     path: &[CertificateInfo],
-    client: Option<(std::net::SocketAddr, bool)>,
+    client: Option<(SocketAddr, bool)>,
     now: SystemTime,
 ) -> impl Iterator<Item = Limit> {
     let lifetime = |it: &CertificateInfo| it.ends.duration_since(it.begins).unwrap_or_default();

@@ -32,7 +32,8 @@ impl LimitWatch {
     pub(crate) fn run(&mut self, server: &ServerHandle) {
         let now = clock::now();
         let Some(mut found) = self.of_state(server, now) else { return };
-        found.extend(certificates::expiring(server.metrics.certificates(), SystemTime::now()));
+        let has_proxy = |host| server.resources.has_had_proxy(host);
+        found.extend(certificates::expiring(server.metrics.certificates(), has_proxy, SystemTime::now()));
         found.extend(old_passwords(server));
         self.trends.estimate(&mut found, now.get());
         let mut limits: Vec<_> =

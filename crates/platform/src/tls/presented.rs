@@ -1,9 +1,10 @@
 //! The certificates of open connections, which a handshake has verified only once.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use ostler_tls::rustls::pki_types::CertificateDer;
 use ostler_tls::{CertificateInfo, Side, Stores};
@@ -14,12 +15,12 @@ const VERIFIED_AT_ONCE: usize = 500;
 
 type Chain = Arc<[CertificateDer<'static>]>;
 
-/// A chain that one or more connections have presented.
+/// A chain that one or more connections from one host have presented.
 #[derive(Debug)]
 pub struct PeerCertificate {
     chain: Chain,
-    /// The newest of them.
-    peer: Mutex<SocketAddr>,
+    /// The address of the newest of them, and the time of its handshake.
+    newest: Mutex<(SocketAddr, Instant)>,
     is_revoked: AtomicBool,
     assessment: Mutex<Option<Arc<Assessment>>>,
 }
@@ -43,7 +44,11 @@ impl PeerCertificate {
     }
 
     pub fn peer(&self) -> SocketAddr {
-        *self.peer.lock()
+        self.newest.lock().0
+    }
+
+    pub fn last_presented(&self) -> Instant {
+        self.newest.lock().1
     }
 
     /// There is none before the next reload.
@@ -53,7 +58,7 @@ impl PeerCertificate {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Presented(Mutex<HashMap<Chain, Weak<PeerCertificate>>>);
+pub(super) struct Presented(Mutex<HashMap<(Chain, IpAddr), Weak<PeerCertificate>>>);
 
 impl Presented {
     pub(super) fn register(
@@ -61,18 +66,19 @@ impl Presented {
         chain: &[CertificateDer<'static>],
         peer: SocketAddr,
     ) -> Arc<PeerCertificate> {
+        let (key, newest) = ((Chain::from(chain), peer.ip()), (peer, Instant::now()));
         let mut all = self.0.lock();
-        if let Some(known) = all.get(chain).and_then(Weak::upgrade) {
-            *known.peer.lock() = peer;
+        if let Some(known) = all.get(&key).and_then(Weak::upgrade) {
+            *known.newest.lock() = newest;
             return known;
         }
         let new = Arc::new(PeerCertificate {
-            chain: chain.into(),
-            peer: Mutex::new(peer),
+            chain: key.0.clone(),
+            newest: Mutex::new(newest),
             is_revoked: false.into(),
             assessment: Mutex::default(),
         });
-        all.insert(new.chain.clone(), Arc::downgrade(&new));
+        all.insert(key, Arc::downgrade(&new));
         new
     }
 

@@ -314,6 +314,7 @@ impl EventLoop {
         }
         if let Some(tls) = self.lookups.poll(&mut cx.servers, now) {
             cx.tls = Some(tls);
+            self.monitors.renew();
         }
         cx.servers.set_sessions(self.sessions.len());
         if now >= self.next_unanswered && cx.servers.has_plain_clients() {

@@ -1,5 +1,7 @@
 //! The sockets on which the servers are polled, and the log of their health.
 
+mod renewal;
+
 use std::collections::BTreeMap;
 use std::io;
 
@@ -9,6 +11,7 @@ use ostler_platform::log_rate_limit::{self, Line};
 use ostler_types::time::MonoTime;
 use ostler_wire::proxy::STATUS_REQUEST;
 
+use self::renewal::Renewal;
 use super::event_loop::{Context, Source};
 use super::socket::{Input, Socket};
 use crate::machine::{Health, MonitorAction, MonitorEnd, Server, ServerKey};
@@ -16,6 +19,8 @@ use crate::machine::{Health, MonitorAction, MonitorEnd, Server, ServerKey};
 #[derive(Default)]
 struct Monitor {
     socket: Option<Socket>,
+    /// Set while `socket` has an outdated certificate.
+    renewal: Option<Renewal>,
     unsent: Vec<u8>,
     /// Whether this connection has had a status. Another release may accept a new one.
     has_status: bool,
@@ -45,11 +50,15 @@ impl Monitors {
             monitor.unsent.shrink_to_fit();
             monitor.unsent.extend_from_slice(STATUS_REQUEST);
             if action == MonitorAction::Open {
-                monitor.socket = None;
+                (monitor.socket, monitor.renewal) = (None, None);
                 match cx.connect(key, Source::Monitor(key)) {
                     Ok(socket) => monitor.socket = Some(socket),
                     Err(error) => monitor.fail(key, Some(error), cx, now),
                 }
+            } else if monitor.unsent == STATUS_REQUEST
+                && let Some(socket) = monitor.renewal.as_mut().and_then(|it| it.take(key, cx, now))
+            {
+                (monitor.socket, monitor.renewal) = (Some(socket), None);
             }
             monitor.serve(key, cx, now);
         }
@@ -90,9 +99,18 @@ impl Monitors {
         }
     }
 
+    /// Follows a change of the proxy's key or trust store.
+    pub(super) fn renew(&mut self) {
+        self.0.values_mut().for_each(|monitor| monitor.renewal = Some(Renewal::default()));
+    }
+
     pub(super) fn handle(&mut self, key: ServerKey, event: &Event, cx: &mut Context, now: MonoTime) {
         if let Some(monitor) = self.0.get_mut(&key) {
             monitor.socket.iter_mut().for_each(|socket| socket.note(event));
+            if let Some(renewal) = &mut monitor.renewal {
+                renewal.socket.iter_mut().for_each(|socket| socket.note(event));
+                renewal.serve(cx);
+            }
             monitor.serve(key, cx, now);
         }
     }

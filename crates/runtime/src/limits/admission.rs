@@ -1,6 +1,6 @@
 //! Admission control for connections, sessions and writes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,6 +20,8 @@ use crate::limits::memory::Memory;
 
 /// An address with a proxy may have this many times `maxClientCnxns`, so that one server can take its sessions from all others.
 const SURPLUS_FACTOR: usize = 8;
+/// More addresses of proxies are forgotten all at once. Those that still run poll again within seconds.
+const MAX_PROXY_HOSTS: usize = 1 << 16;
 
 /// Server-wide limits on connections and handshakes, and the disk and memory state that decides whether writes are
 /// accepted.
@@ -31,6 +33,7 @@ pub struct ResourceLimits {
     descriptors: Option<usize>,
     /// Indexed by [`PortKind`]. The limits apply to each kind separately, as in ZooKeeper.
     connections: [Connections; 3],
+    proxy_hosts: parking_lot::Mutex<HashSet<IpAddr>>,
     throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
     log_space: LogSpace,
     /// The reason why the log cannot grow.
@@ -136,6 +139,7 @@ impl ResourceLimits {
             max_total: config.max_connections.map(|n| n.get() as usize),
             descriptors,
             connections: Default::default(),
+            proxy_hosts: Default::default(),
             throttle,
             log_space: LogSpace::default(),
             log_obstacle: Mutex::new(None),
@@ -199,6 +203,10 @@ impl ResourceLimits {
         }
         total.fetch_add(1, Ordering::Relaxed);
         Ok(is_surplus)
+    }
+
+    pub fn has_had_proxy(&self, address: IpAddr) -> bool {
+        self.proxy_hosts.lock().contains(&address.to_canonical())
     }
 
     fn release(&self, kind: PortKind, address: IpAddr) {
@@ -282,6 +290,11 @@ impl Admission for ResourceLimits {
     }
 
     fn note_proxy(&self, address: IpAddr) -> Option<usize> {
+        let mut hosts = self.proxy_hosts.lock();
+        if hosts.insert(address.to_canonical()) && hosts.len() > MAX_PROXY_HOSTS {
+            hosts.clear();
+        }
+        drop(hosts);
         let max = self.max_per_address?;
         let mut spare = max;
         for kind in [PortKind::Plain, PortKind::Secure] {

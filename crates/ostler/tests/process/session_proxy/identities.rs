@@ -129,3 +129,41 @@ fn a_watcher_of_the_membership_gets_no_addresses_that_bypass_the_proxy() {
         }
     });
 }
+
+#[test]
+fn the_warning_about_the_proxys_certificate_ends_with_its_renewal() {
+    let day = std::time::Duration::from_secs(86_400);
+    let (authority, mut ensemble) = (ostler_tls::Authority::new("CA", 365 * day).unwrap(), Ensemble::new(1));
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, content: &str| {
+        std::fs::write(dir.path().join(name), content).unwrap();
+        dir.path().join(name).display().to_string()
+    };
+    let keys = |name, lifetime| {
+        file(name, authority.server(&["127.0.0.1".to_owned()], lifetime).unwrap().pem().reveal())
+    };
+    let stores = |keys| {
+        format!(
+            "ssl.keyStore.location={keys}\nssl.trustStore.location={}\n",
+            file("trust", &authority.trust_pem())
+        )
+    };
+    let (address, own) = (ensemble.spare_address(1), stores(keys("server", 300 * day)));
+    ensemble.configure(
+        1,
+        &[(1, "participant")],
+        &format!("maxClientCnxns=0\nsecureClientPort={}\n{own}", address.port()),
+    );
+    // The validity begins in the past, so this is in its last quarter.
+    let configuration = file("client", &format!("client.secure=true\n{}", stores(keys("proxy", day / 96))));
+    ensemble.start_until_it_serves(1);
+    let proxy =
+        SessionProxy::ready(&[address], &["--no-discovery", "--client-configuration", &configuration]);
+    block_on(async {
+        let (client, _) = proxy.connect().await;
+        ensemble.wait_for_report(1, "client_certificate", true);
+        keys("proxy", 300 * day);
+        ensemble.wait_for_report(1, "client_certificate", false);
+        client.get_data("/", false).await.unwrap();
+    });
+}

@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No server of {{ $labels.job }} leads, so that writes wait and sessions are at risk.
-          action: Start the servers that are down; a majority must run and reach each other. "ostler status" shows what each server lacks.
+          action: Start the servers that are down; a majority must run and reach each other. "ostler status --verbose" shows what each server lacks.
       - alert: OstlerServerDown
         expr: up{job=~"ostler.*"} == 0
         for: 2m
@@ -67,7 +67,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because its log cannot grow."
-          action: '"ostler status" names the cause. Make room on the disk of dataLogDir, but delete nothing below "ostler/". No restart is needed.'
+          action: '"ostler status --verbose" names the cause. Make room on the disk of dataLogDir, but delete nothing below "ostler/". No restart is needed.'
       - alert: OstlerDiskFillsUp
         expr: ostler_disk_free_bytes < 1073741824 or predict_linear(ostler_disk_free_bytes[6h], 14400) < 0
         for: 15m
@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots, so that its log grows without end."
-          action: '"ostler status" names the cause, which most often is a full disk of dataDir.'
+          action: '"ostler status --verbose" names the cause, which most often is a full disk of dataDir.'
       - alert: OstlerDiskSlow
         expr: max_over_time(ostler_slow_disk[2m]) > 0
         for: 3m
@@ -109,14 +109,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest good backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
-          action: '"ostler status" names the cause, which most often is the store, its credentials or its room.'
+          action: '"ostler status --verbose" names the cause, which most often is the store, its credentials or its room.'
       - alert: OstlerLogNotArchived
         expr: min by (job) (ostler_backup_log_age_seconds) > 900
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: If {{ $labels.job }} loses its disks now, the changes of {{ $value | humanizeDuration }} are lost.
-          action: '"ostler status" names the cause. The log is archived from where it was left when the store can be written again.'
+          action: '"ostler status --verbose" names the cause. The log is archived from where it was left when the store can be written again.'
 
       # Memory.
       - alert: OstlerMemoryShort
@@ -140,14 +140,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Requests at {{ $labels.instance }} take longer than ostler.slowRequestTime.
-          action: '"ostler status" names the slowest stage and its server.'
+          action: '"ostler status --verbose" names the slowest stage and its server.'
       - alert: OstlerVerySlowWrites
         expr: max without (key) (ostler_slow_requests) > 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: Requests at {{ $labels.instance }} take five times ostler.slowRequestTime, or hang.
-          action: '"ostler status" names the slowest stage and its server.'
+          action: '"ostler status --verbose" names the slowest stage and its server.'
       - alert: OstlerStillDrained
         expr: ostler_drained == 1
         for: 30m
@@ -188,14 +188,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A znode or client of {{ $labels.job }} is near a limit ({{ $labels.key }}).
-          action: '"sudo ostler status" on a server names it, with what is left and the remedy.'
+          action: '"sudo ostler status --verbose" on a server names it, with what is left and the remedy.'
       - alert: OstlerCannotRestart
         expr: ostler_next_start_problems > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} could not start or rejoin after a restart."
-          action: Do not restart it. Correct the file or setting that "ostler status" names.
+          action: Do not restart it. Correct the file or setting that "ostler status --verbose" names.
       - alert: OstlerReloadFailed
         # A damaged file also prevents the next start.
         expr: ostler_reload_failures > 0 unless ostler_next_start_problems > 0
@@ -203,7 +203,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has refused a changed file, and still uses its previous credentials."
-          action: Correct the file that "ostler status" names. The server tries again by itself.
+          action: Correct the file that "ostler status --verbose" names. The server tries again by itself.
       - alert: OstlerSettingsDiffer
         # A rolling restart of seven servers can wait ten minutes for each.
         expr: max by (job) (ostler_differing_settings) > 0
@@ -211,7 +211,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The servers of {{ $labels.job }} differ in settings or credentials that must agree.
-          action: '"ostler status" names the setting and the servers. Finish the change on all of them, or undo it.'
+          action: '"ostler status --verbose" names the setting and the servers. Finish the change on all of them, or undo it.'
 
       # Security.
       - alert: OstlerCertificateEnds
@@ -228,7 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clients of {{ $labels.job }} are logged in with a password that has been replaced.
-          action: '"sudo ostler status" on a server lists them. Give them the new password, or end their sessions with "ostler session kill".'
+          action: '"sudo ostler status --verbose" on a server lists them. Give them the new password, or end their sessions with "ostler session kill".'
       - alert: OstlerAuditLinesLost
         expr: increase(ostler_audit_lines_lost_total[15m]) > 0
         labels: {severity: warning}

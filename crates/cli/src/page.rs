@@ -85,6 +85,21 @@ pub(crate) fn shorten(text: &str, width: usize) -> String {
     format!("{begin}…{}", end.chars().rev().collect::<String>())
 }
 
+/// Shortens running text to `width` columns by dropping its last clauses or words.
+pub(crate) fn clip(text: &str, width: usize) -> String {
+    if columns(text) <= width {
+        return text.to_owned();
+    }
+    let ends = text.char_indices().map(|(at, _)| at).take_while(|&at| columns(&text[..at]) < width);
+    let end = ends.last().unwrap_or(0);
+    // The end of a clause is best. A long word, such as a path, is cut rather than dropped.
+    let head = &text[..text.ceil_char_boundary(end + 1)];
+    let last =
+        |gaps: &[&str]| gaps.iter().filter_map(|gap| head.rfind(gap)).max().filter(|&at| at >= end / 2);
+    let gap = last(&[", ", ": ", ". ", " ("]).or_else(|| last(&[" "]));
+    format!("{}…", text[..gap.unwrap_or(end)].trim_end_matches([' ', ',', ':', ';', '.']))
+}
+
 /// Wraps `text` at spaces into lines of at most `width` columns. A command in backticks stays on one line if it fits.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut is_quoted = false;
@@ -124,6 +139,12 @@ mod tests {
         for width in 0..14 {
             assert!(columns(&shorten("/日本語の名前", width)) <= width.max(1), "{width}");
         }
+        assert_eq!(
+            [13, 12, 10, 9].map(|width| clip("it waits, yet", width)),
+            ["it waits, yet", "it waits…", "it waits…", "it waits…"]
+        );
+        assert_eq!(clip("it has stopped, and it waits", 25), "it has stopped…");
+        assert_eq!(clip("a /日本語の名前", 9), "a /日本…");
         assert_eq!(wrap("not ready yet", 9), ["not ready", "yet"]);
         assert_eq!(wrap("verylongword x", 4), ["verylongword", "x"]);
     }

@@ -9,6 +9,7 @@ mod limits;
 mod load;
 mod members;
 mod paths;
+mod problems;
 mod split;
 pub mod stats;
 mod table;
@@ -31,11 +32,16 @@ use crate::access::{Access, TargetError};
 use crate::four_letter;
 use crate::page::Page;
 
-pub use args::{MembersArgs, StatusArgs, TopArgs, UpgradeCheckArgs, WatchesArgs};
+pub use args::{MembersArgs, QueryArgs, StatusArgs, TopArgs, UpgradeCheckArgs, WatchesArgs};
 
 use members::Member;
+use problems::Detail;
 use stats::{Mode, ServerStats};
 pub(crate) use table::Table;
+
+const MORE: &str = "For causes and remedies, add --verbose.";
+/// The columns that a narrow terminal loses without `--verbose`, in this order.
+const SPARE: [&str; 6] = ["MAX MS", "WAITING", "ZXID", "AVG MS", "ZNODES", "VERSION"];
 
 /// Fatal error of a status command.
 #[derive(Debug, thiserror::Error)]
@@ -151,13 +157,13 @@ async fn ask(access: &Access, members: &[Member], time_limit: Duration) -> Vec<S
 /// Exit status 0: all are serving, accept writes and belong to one ensemble; 1: otherwise.
 pub fn status(args: &StatusArgs) -> ExitCode {
     crate::run::<StatusError>(async {
-        let time_limit = args.time_limit();
-        let (connect, access) = args.target.resolve()?.words(time_limit).await?;
+        let time_limit = args.query.time_limit();
+        let (connect, access) = args.query.target.resolve()?.words(time_limit).await?;
         let members: Vec<Member> = connect.servers.into_iter().map(Member::named).collect();
         let mut answers = ask(&access, &members, time_limit).await;
         let split = split::find(&access, &mut answers, time_limit).await;
         limits::add_names(&access, &mut answers, time_limit).await;
-        print(&answers, Scope::Some, split.as_ref(), args.json)?;
+        print(&answers, Scope::Some, split.as_ref(), args)?;
         Ok(split.is_none() && answers.iter().all(|answer| answer.state.is_healthy()))
     })
 }
@@ -167,13 +173,13 @@ pub fn status(args: &StatusArgs) -> ExitCode {
 /// Exit status 0: there is one leader, and a quorum of voters accepts writes; 1: otherwise, or the membership is unknown.
 pub fn members(args: &MembersArgs) -> ExitCode {
     crate::run::<StatusError>(async {
-        let time_limit = args.status.time_limit();
-        let (connect, access) = args.status.target.resolve()?.words(time_limit).await?;
+        let time_limit = args.status.query.time_limit();
+        let (connect, access) = args.status.query.target.resolve()?.words(time_limit).await?;
         let (members, are_all) = members::of(&access, &connect, time_limit).await;
         let mut answers = ask(&access, &members, time_limit).await;
         let split = split::find(&access, &mut answers, time_limit).await;
         limits::add_names(&access, &mut answers, time_limit).await;
-        print(&answers, health::scope(are_all), split.as_ref(), args.status.json)?;
+        print(&answers, health::scope(are_all), split.as_ref(), &args.status)?;
         Ok(are_all && split.is_none() && is_healthy(&answers))
     })
 }
@@ -207,9 +213,9 @@ fn is_healthy(answers: &[ServerStatus]) -> bool {
     Survival::new(faults, leader.map(|(at, _)| at)).is_led()
 }
 
-fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, json: bool) -> Result<()> {
+fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, args: &StatusArgs) -> Result<()> {
     let mut text = String::new();
-    if json {
+    if args.query.json {
         for answer in answers {
             text += &serde_json::to_string(answer).map_err(io::Error::from)?;
             text.push('\n');
@@ -217,14 +223,11 @@ fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, json: 
     } else {
         let page = Page::of_stdout();
         let table = |answers: &[ServerStatus]| table::servers(answers, &[]).lines(page).join("\n") + "\n";
-        text = match io::stdout().is_terminal() {
+        text = match io::stdout().is_terminal() || args.verbose {
             // The summary would call the servers healthy.
             true if split.is_some() => table(answers) + "\n",
             true => {
-                table(&without_remedies(answers))
-                    + "\n"
-                    + &health::text(answers, scope, page)
-                    + &limits::text(answers, page)
+                report(answers, scope, if args.verbose { Detail::Verbose } else { Detail::Brief(MORE) }, page)
             }
             // Keep the non-terminal output stable: scripts parse it.
             false => table(answers) + &health::notes(answers) + &limits::lines(answers),
@@ -235,6 +238,16 @@ fn print(answers: &[ServerStatus], scope: Scope, split: Option<&Problem>, json: 
         eprintln!("error: {text} {remedy}");
     }
     Ok(())
+}
+
+/// Returns the table, the verdict and the problems.
+fn report(answers: &[ServerStatus], scope: Scope, detail: Detail, page: Page) -> String {
+    let table = table::servers(&without_remedies(answers), &[]);
+    let table = match detail {
+        Detail::Brief(_) => table.fit(page.width, &SPARE),
+        Detail::Verbose => table,
+    };
+    table.lines(page).join("\n") + "\n\n" + &problems::text(answers, scope, detail, page)
 }
 
 /// Removes the remedies from the servers' reasons, for a table that the health summary follows.

@@ -18,6 +18,15 @@ const SERVER_TO_STOP: &str = "The server to stop. List the other members after i
 /// are serving clients, and 1 otherwise, or if they have two leaders or belong to different clusters.
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
+    /// Show all columns, and the cause and the remedy of each problem
+    #[arg(long, conflicts_with = "json")]
+    pub verbose: bool,
+    #[command(flatten)]
+    pub query: QueryArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct QueryArgs {
     /// Print a line of JSON for each server
     #[arg(long)]
     pub json: bool,
@@ -75,7 +84,7 @@ pub struct UpgradeCheckArgs {
 #[command(mut_arg("auth_file", |file| file.conflicts_with("data_dir")))]
 pub struct TopArgs {
     #[command(flatten)]
-    pub status: StatusArgs,
+    pub status: QueryArgs,
     /// Refresh interval
     #[arg(long, short, value_name = "SECONDS", default_value = "2", value_parser = duration::seconds(Duration::from_millis(100)))]
     pub interval: Duration,
@@ -104,7 +113,7 @@ pub struct TopArgs {
 #[derive(Args, Clone, Debug)]
 pub struct WatchesArgs {
     #[command(flatten)]
-    pub status: StatusArgs,
+    pub status: QueryArgs,
     /// List the sessions that watch this path, including recursive watches on its ancestors
     #[arg(long, short, value_name = "PATH", value_parser = znode)]
     pub path: Option<String>,
@@ -121,7 +130,7 @@ fn znode(path: &str) -> Result<String, String> {
     }
 }
 
-impl StatusArgs {
+impl QueryArgs {
     pub(super) fn time_limit(&self) -> Duration {
         Duration::from_millis(self.timeout.into())
     }

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use ostler_analysis::limits::{Limit, merge};
-use ostler_diagnosis::health::sentence;
+use ostler_analysis::limits::Limit;
 
 use super::stats::ServerStats;
 use super::{ServerStatus, State};
 use crate::access::Access;
-use crate::page::Page;
 
 /// Adds the paths and clients, which `srvr` omits, if this user may see them.
 pub(super) async fn add_names(access: &Access, answers: &mut [ServerStatus], time_limit: Duration) {
@@ -23,24 +21,6 @@ pub(super) async fn add_names(access: &Access, answers: &mut [ServerStatus], tim
     }
 }
 
-/// Returns the list of all servers, for a terminal. The warnings above it have the remedies.
-pub(super) fn text(answers: &[ServerStatus], page: Page) -> String {
-    let all = merge(entries(answers).map(|(limit, server)| (limit.clone(), server)));
-    if all.is_empty() {
-        return String::new();
-    }
-    let mut text = "\nApproaching limits:\n".to_owned();
-    for (limit, servers) in &all {
-        let is_local = !limit.kind.is_of_znode() && servers.len() < answers.len();
-        let place = if is_local { format!(" (on {})", servers.join(", ")) } else { String::new() };
-        text += &format!("  {}\n", sentence(&(limit.clause() + &place)));
-    }
-    if all.iter().any(|(limit, _)| limit.is_redacted()) {
-        text += "For paths and clients, run this with sudo on a server's machine, or with an administrator's credentials.\n";
-    }
-    page.prose(&text)
-}
-
 /// Returns one line for each entry of each server, for scripts.
 pub(super) fn lines(answers: &[ServerStatus]) -> String {
     entries(answers)
@@ -48,13 +28,12 @@ pub(super) fn lines(answers: &[ServerStatus]) -> String {
         .collect()
 }
 
-fn entries(answers: &[ServerStatus]) -> impl Iterator<Item = (&Limit, String)> {
-    answers.iter().flat_map(|answer| {
-        answer
-            .state
-            .stats()
-            .into_iter()
-            .flat_map(|stats| &stats.limits)
-            .map(|limit| (limit, answer.member.address.to_string()))
-    })
+pub(super) fn entries(answers: &[ServerStatus]) -> impl Iterator<Item = (&Limit, String)> {
+    answers
+        .iter()
+        .flat_map(|answer| limits_of(answer).iter().map(|limit| (limit, answer.member.address.to_string())))
+}
+
+pub(super) fn limits_of(answer: &ServerStatus) -> &[Limit] {
+    answer.state.stats().map_or(&[], |stats| &stats.limits)
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::stats::{Mode, Zxid};
 use super::{ServerStatus, State};
-use crate::page::{MIN_TEXT, Page, columns, shorten, wrap};
+use crate::page::{MIN_TEXT, Page, clip, columns, shorten, wrap};
 
 const HEADING: Style = Style::new().bold();
 const PROBLEM: Style = AnsiColor::Red.on_default();
@@ -22,6 +22,8 @@ pub(crate) struct Table {
     rows: Vec<Row>,
     left: usize,
     is_last_left: bool,
+    /// Whether messages are shortened to the line of their row.
+    is_fitted: bool,
 }
 
 /// Cells, optionally followed by a message in place of the remaining cells.
@@ -41,7 +43,7 @@ impl Row {
 impl Table {
     pub(crate) fn new(heading: &[&str], left: usize) -> Table {
         let heading = heading.iter().map(|&cell| cell.to_owned()).collect();
-        Table { heading, rows: Vec::new(), left, is_last_left: false }
+        Table { heading, rows: Vec::new(), left, is_last_left: false, is_fitted: false }
     }
 
     /// Left-aligns the last column too.
@@ -113,7 +115,13 @@ impl Table {
             match text {
                 None => lines.push(style(Style::new(), &line)),
                 Some(text) if part.columns.contains(&cells.len()) => {
-                    lines.extend(part.with_text(line, text).iter().map(|line| style(PROBLEM, line)));
+                    let space = part
+                        .page
+                        .width
+                        .filter(|_| self.is_fitted)
+                        .map(|it| it.saturating_sub(columns(&line) + GAP));
+                    let text = clip(text, space.unwrap_or(usize::MAX));
+                    lines.extend(part.with_text(line, &text).iter().map(|line| style(PROBLEM, line)));
                 }
                 // The message is printed in another part.
                 Some(_) if part.columns.iter().all(|&column| column < cells.len()) => {
@@ -141,6 +149,7 @@ impl Table {
     /// cells.
     pub(super) fn fit(mut self, width: Option<usize>, spare: &[&str]) -> Table {
         let Some(width) = width else { return self };
+        self.is_fitted = true;
         let excess = |table: &Table| {
             let widths: usize = (0..table.heading.len()).map(|column| table.width(column) + GAP).sum();
             (widths - GAP).saturating_sub(width)

@@ -16,6 +16,7 @@ use super::health;
 use super::load::{Report, Source};
 use super::members::{self, Member};
 use super::paths::{self, PathStats};
+use super::problems::{self, Detail};
 use super::stats::{Connection, ServerStats};
 use super::table::{self, Rate, Table};
 use super::{Result, ServerStatus, TopArgs, ask};
@@ -27,6 +28,7 @@ use crate::page::Page;
 /// Number of connections listed.
 const BUSIEST: usize = 10;
 
+const MORE: &str = "For causes and remedies, run `ostler members --verbose`.";
 /// Columns to drop on a narrow terminal, least important first.
 const SPARE: [&str; 8] = ["VERSION", "ZNODES", "ZXID", "MAX MS", "WAITING", "OUT/S", "LAG", "CLIENTS"];
 
@@ -118,7 +120,9 @@ async fn show_all(args: &TopArgs, source: &mut Source<'_>) -> Result<()> {
                 let parts = [
                     servers.lines(page).join("\n") + "\n",
                     match is_full_screen(args) {
-                        true => health::text(&now.answers, health::scope(are_all), page),
+                        true => {
+                            problems::text(&now.answers, health::scope(are_all), Detail::Brief(MORE), page)
+                        }
                         false => String::new(),
                     },
                     load.map(|load| load_text(&load, false)).unwrap_or_default(),

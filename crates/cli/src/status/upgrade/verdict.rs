@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use ostler_client::ServerAddress;
 use ostler_diagnosis::counted;
 use ostler_diagnosis::health::note::{Class, Kind};
-use ostler_diagnosis::health::{Level, Name, Problem, Server, Service, leaderless};
+use ostler_diagnosis::health::{Level, Name, Problem, Scope, Server, Service, leaderless, ranking};
 use ostler_diagnosis::survival::Fault;
 use serde::Serialize;
 
-use super::super::health::{notes_of, to_diagnosis};
+use super::super::health::{notes_of, ranked_notes, to_diagnosis};
 use super::super::stats::Mode;
 use super::super::{ServerStatus, State};
 use super::sample::{Sample, release_number};
@@ -238,11 +238,11 @@ fn notes(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
         notes.push("It is not currently serving.".to_owned());
     }
     notes.extend(releases(answers, stopped));
-    for answer in answers {
-        let warnings = notes_of(answer).iter().filter(|note| note.class == Class::Warning);
-        let problems = warnings.filter_map(|note| note.problem(&to_diagnosis(answer)));
-        notes.extend(problems.map(|Problem { text, remedy, .. }| format!("{text} {remedy}")));
-    }
+    let (servers, reported): (Vec<_>, Vec<_>) =
+        answers.iter().map(|it| (to_diagnosis(it), ranked_notes(it))).unzip();
+    let problems = ranking::problems(&servers, &reported, Scope::Ensemble, "").into_iter();
+    let warnings = problems.filter(|ranked| ranked.note.is_some_and(|note| note.class == Class::Warning));
+    notes.extend(warnings.map(|ranked| format!("{} {}", ranked.problem.text, ranked.problem.remedy)));
     notes
 }
 

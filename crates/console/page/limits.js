@@ -29,7 +29,7 @@ export function Limits({ limits }) {
         limits.some(({ is_redacted }) => is_redacted) &&
         html`<p class="note">
           For paths and clients, <button type="button" class="link" onClick=${() => loginIsOpen.set(true)}>log in</button> as an administrator,
-          ${" "}or run <code>sudo ostler status</code> on a server's machine.
+          ${" "}or run <code>sudo ostler status --verbose</code> on a server's machine.
         </p>`
       }
     </header>

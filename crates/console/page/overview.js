@@ -17,7 +17,7 @@ import { to, toServer } from "./route.js";
 
 /** Number of events listed. */
 const EVENTS = 6;
-/** Number of problems listed below the most severe one, until the user asks for all. */
+/** Number of problems listed below the most urgent one, until the user asks for all. */
 const PROBLEMS = 2;
 /** Lengths of a headline, in characters. */
 const [MIN_HEADLINE, MAX_HEADLINE] = [20, 90];
@@ -66,8 +66,7 @@ function HealthSummary({ health, limits, areLimitsFirst }) {
   const [isAll, showAll] = useState(false);
   const { level, summary, problems } = health;
   const worst = problems.find(({ text }) => text === summary);
-  const others = problems.filter((problem) => problem !== worst && !isAbout(limits, problem));
-  const worstLimit = !areLimitsFirst && problems.find((problem) => isAbout(limits, problem));
+  const others = problems.filter((problem) => problem !== worst);
   // The end of a long summary is evidence, such as the error of a connection.
   const cut = summary.length > MAX_HEADLINE ? summary.indexOf(": ", MIN_HEADLINE) : -1;
   const [headline, evidence] = cut < 0 ? [summary, ""] : [`${summary.slice(0, cut)}.`, sentence(summary.slice(cut + 2))];
@@ -79,32 +78,33 @@ function HealthSummary({ health, limits, areLimitsFirst }) {
       <div role="status"><h1><${Prose} text=${headline} /></h1></div>
       ${advice && html`<p class="remedy"><${Prose} text=${advice} /></p>`}
       ${
-        (others.length > 0 || worstLimit) &&
+        others.length > 0 &&
         html`<ul>
-          ${shown.map(
-            ({ level: its, server, text, remedy }) => html`<li key=${text.replace(/[\d,.]+/g, "") + server}>
-              <${StatusIcon} level=${its} />
-              <details>
-                <summary><${Prose} text=${text} /></summary>
-                <p><${Prose} text=${remedy ?? ""} /> ${server !== undefined && html`<a href=${toServer(server)}>Open server ${server}</a>`}</p>
-              </details>
-            </li>`,
-          )}
+          ${shown.map((problem) => html`<${OtherProblem} key=${problem.text.replace(/[\d,.]+/g, "") + problem.server} problem=${problem} limits=${limits} />`)}
           ${
             shown.length < others.length &&
             html`<li><button type="button" class="quiet" onClick=${() => showAll(true)}>${plural(others.length - shown.length, "more problem")}</button></li>`
-          }
-          ${
-            worstLimit &&
-            html`<li>
-              <${StatusIcon} level=${worstLimit.level} />
-              <button type="button" class="link" onClick=${() => document.getElementById("limits")?.focus()}>${plural(limits.length, "approaching limit")}</button>
-            </li>`
           }
         </ul>`
       }
     </div>
   </section>`;
+}
+
+/** The remedy of a limit is in the list of limits. @param {{ problem: Problem, limits: Limit[] }} properties */
+function OtherProblem({ problem, limits }) {
+  const { level, server, text, remedy } = problem;
+  return html`<li>
+    <${StatusIcon} level=${level} />
+    ${
+      isAbout(limits, problem)
+        ? html`<button type="button" class="link" onClick=${() => document.getElementById("limits")?.focus()}><${Prose} text=${text} /></button>`
+        : html`<details>
+            <summary><${Prose} text=${text} /></summary>
+            <p><${Prose} text=${remedy ?? ""} /> ${server !== undefined && html`<a href=${toServer(server)}>Open server ${server}</a>`}</p>
+          </details>`
+    }
+  </li>`;
 }
 
 /** Shows the first findings about clients, to users who may list sessions. @param {{ sessions: number }} properties */

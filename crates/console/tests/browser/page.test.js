@@ -142,7 +142,9 @@ test("limits are grouped by kind, with links, names as text, and each remedy onc
     assert.deepEqual(await limitsOf(page, title), entries);
   }
   for (const { remedy = "" } of LIMIT_PROBLEMS) assert.equal(await page.getByText(remedy.replaceAll("`", "")).count(), 1, remedy);
-  assert.equal(await page.locator(".verdict").innerText(), LIMIT_PROBLEMS[0]?.text);
+  await page.getByRole("button", { name: "2 more problems" }).click();
+  const ranked = LIMIT_PROBLEMS.map(({ text }) => text);
+  assert.deepEqual(await page.locator(".verdict h1, .verdict li").allInnerTexts(), ranked);
   const limits = page.locator(".verdict + .limits");
   await limits.getByRole("button", { name: "3 more" }).click();
   assert.equal(await limits.getByRole("link", { name: "/jobs/shard-5" }).getAttribute("href"), "#/tree?path=/jobs/shard-5");
@@ -177,7 +179,7 @@ test("limits come after an outage, and an empty or absent list shows nothing", a
   const { problems } = scenario;
   const expired = LIMITS.map((limit) => (limit.unit === "seconds" ? { ...limit, left: -60, text: "It has expired." } : limit));
   Object.assign(scenario, { limits: expired, problems: [...problems, ...LIMIT_PROBLEMS] });
-  await page.getByRole("button", { name: "10 approaching limits" }).click();
+  await page.getByRole("button", { name: LIMIT_PROBLEMS[0]?.text }).click();
   await page.locator(".situation + .limits:focus").waitFor();
   assert.deepEqual(await limitsOf(page, "Server certificate"), ["server 3 It has expired."]);
   assert.deepEqual(await page.locator(".verdict summary").allInnerTexts(), ["Server 1: the disk of dataDir is 93 % full."]);

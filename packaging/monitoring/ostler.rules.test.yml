@@ -188,7 +188,10 @@ tests:
     input_series:
       - {series: 'ostler_limits_approaching{job="ostler", instance="a", key="list_size"}', values: "1x9 stale"}
       - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="list_size"}', values: "2x9 stale"}
-      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="xids"}', values: "1x9 stale"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="xids"}', values: "2x9 stale"}
+      - {series: 'ostler_limits_distant{job="ostler", instance="b", key="xids"}', values: "1x9 stale"}
+      - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="sequence_numbers"}', values: "1x9 stale"}
+      - {series: 'ostler_limits_distant{job="ostler", instance="b", key="sequence_numbers"}', values: "1x9 stale"}
       - {series: 'ostler_limits_approaching{job="ostler", instance="b", key="client_certificate"}', values: "1x9 stale"}
       - {series: 'ostler_limit_seconds_left{job="ostler", instance="b", key="client_certificate"}', values: "3600x9 stale"}
     promql_expr_test:

@@ -47,6 +47,9 @@ pub struct Limit {
     /// At the current rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_left: Option<u64>,
+    /// A counter that stands still, or is years from its limit. It is no warning: only the API and the metrics have it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_distant: bool,
 }
 
 /// An entry with its texts, for JSON.
@@ -66,7 +69,7 @@ pub struct Described {
 
 impl Limit {
     pub fn new(kind: LimitKind, subject: Subject, left: u64) -> Limit {
-        Limit { kind, subject, left, seconds_left: kind.is_certificate().then_some(left) }
+        Limit { kind, subject, left, seconds_left: kind.is_certificate().then_some(left), is_distant: false }
     }
 
     /// Returns the entry for any caller. A handshake shows the server's certificate anyway.
@@ -159,8 +162,12 @@ impl Limit {
 
     /// Returns the part of the subject that is equal on all servers, and over time. A certificate outlasts its connections.
     pub fn lasting_subject(&self) -> Subject {
-        let client = self.subject.client.clone().filter(|_| self.kind != LimitKind::ClientCertificate);
-        Subject { client, ..self.subject.clone() }
+        let client =
+            self.subject.client.as_deref().map(|client| match (self.kind, client.rsplit_once(':')) {
+                (LimitKind::ClientCertificate, Some((host, _port))) => host,
+                _ => client,
+            });
+        Subject { client: client.map(str::to_owned), ..self.subject.clone() }
     }
 
     pub fn described(self, servers: Vec<i64>) -> Described {
@@ -183,12 +190,15 @@ impl Limit {
 pub fn merge<S: Ord>(entries: impl IntoIterator<Item = (Limit, S)>) -> Vec<(Limit, Vec<S>)> {
     let mut entries = Vec::from_iter(entries);
     // The end of its sequence numbers stops a partition with any release of ClickHouse.
-    let ending = entries.iter().filter(|(limit, _)| limit.kind == LimitKind::SequenceNumbers);
+    let ending =
+        entries.iter().filter(|(limit, _)| limit.kind == LimitKind::SequenceNumbers && !limit.is_distant);
     let ending = Vec::from_iter(ending.filter_map(|(limit, _)| limit.subject.path.clone()));
     entries.retain(|(Limit { kind, subject, .. }, _)| {
         *kind != LimitKind::BlockNumbers || subject.path.as_ref().is_none_or(|path| !ending.contains(path))
     });
-    entries.sort_by_cached_key(|(limit, _)| (limit.urgency(), limit.left, limit.subject.clone()));
+    entries.sort_by_cached_key(|(limit, _)| {
+        (limit.is_distant, limit.urgency(), limit.left, limit.subject.clone())
+    });
     let mut kinds: Vec<Vec<(Limit, Vec<S>)>> = Vec::new();
     for (limit, server) in entries {
         let Some(merged) = kinds.iter_mut().find(|merged| merged[0].0.kind == limit.kind) else {

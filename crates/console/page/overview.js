@@ -24,7 +24,8 @@ const [MIN_HEADLINE, MAX_HEADLINE] = [20, 90];
 
 /** @param {{ overview: Facts, isOutdated: boolean }} properties `isOutdated`: the server no longer responds */
 export function Overview({ overview, isOutdated }) {
-  const { health, limits = [], members, now_ms } = overview;
+  const { health, members, now_ms } = overview;
+  const limits = overview.limits?.filter(({ is_distant }) => !is_distant) ?? [];
   // During an incident, the servers and events need the first screen.
   const areLimitsFirst = health.problems.some((problem) => problem.text === health.summary && isAbout(limits, problem));
   /** @type {Resource<Events>} */

@@ -39,6 +39,7 @@ export type Limit = {
   client?: string;
   identity?: string;
   is_redacted?: boolean;
+  is_distant?: boolean;
   left: number;
   unit: string;
   seconds_left?: number;

@@ -45,7 +45,7 @@ impl LimitWatch {
         }
         server.metrics.set_limits(limits.clone());
         self.logged.retain(|_, at| now.since(*at) < LOG_INTERVAL);
-        for limit in limits {
+        for limit in limits.into_iter().filter(|limit| !limit.is_distant) {
             self.logged.entry((limit.kind, limit.left == 0)).or_insert_with(|| {
                 tracing::warn!("{}; {}", limit.clause(), limit.kind.note().remedy);
                 now

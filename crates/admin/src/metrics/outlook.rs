@@ -59,8 +59,8 @@ impl Metrics {
 
     /// Returns the end of `srvr`.
     pub(crate) fn limit_lines(&self, is_admin: bool) -> String {
-        let shown = self.limits().into_iter().map(|limit| if is_admin { limit } else { limit.redacted() });
-        shown.map(|limit| limit.line()).collect()
+        let shown = self.limits().into_iter().filter(|limit| !limit.is_distant);
+        shown.map(|limit| if is_admin { limit } else { limit.redacted() }.line()).collect()
     }
 
     /// Returns the conditions for the event history.
@@ -85,14 +85,14 @@ impl Metrics {
             }
         });
         let outlook = self.outlook.lock();
-        let limits =
-            outlook.by_kind().flat_map(|limits| limits.iter().take(EVENTS_PER_KIND)).map(|limit| Notice {
-                kind: NoticeKind::Limit,
-                subject: serde_json::json!((limit.kind, limit.lasting_subject())).to_string(),
-                text: limit.clause(),
-                public_text: limit.redacted().clause(),
-                remedy: limit.kind.note().remedy,
-            });
+        let urgent = outlook.by_kind().flat_map(|limits| limits.iter().take(EVENTS_PER_KIND));
+        let limits = urgent.filter(|limit| !limit.is_distant).map(|limit| Notice {
+            kind: NoticeKind::Limit,
+            subject: serde_json::json!((limit.kind, limit.lasting_subject())).to_string(),
+            text: limit.clause(),
+            public_text: limit.redacted().clause(),
+            remedy: limit.kind.note().remedy,
+        });
         let configuration = outlook.configuration_notes().into_iter().map(|note| Notice {
             kind: NoticeKind::Configuration,
             text: note.condition(),
@@ -104,7 +104,7 @@ impl Metrics {
         limits.chain(configuration).chain(denials).collect()
     }
 
-    pub(super) fn outlook_rows(&self) -> [Metric; 7] {
+    pub(super) fn outlook_rows(&self) -> [Metric; 8] {
         let (denied, outlook) = (self.sources.recorder.denied_total(), self.outlook.lock());
         let count =
             |kind| outlook.configuration.iter().flatten().filter(|note| note.kind == kind).count() as u64;
@@ -140,6 +140,9 @@ impl Metrics {
                 "Entries in the list of approaching limits, by kind",
                 |all| Some(all.len() as u64),
             ),
+            by_kind("ostler_limits_distant", "Entries among those that are no warning, by kind", |all| {
+                Some(all.iter().filter(|it| it.is_distant).count() as u64)
+            }),
             by_kind("ostler_limit_left", "Least that is left of a limit, in the unit of its kind", |all| {
                 all.iter().map(|it| it.left).min()
             }),

@@ -77,29 +77,51 @@ fn a_line_has_one_colon_and_no_role_and_keeps_names() {
 
 /// Returns the seconds of two hours at which the entry appears or disappears.
 fn changes(kind: LimitKind, left: impl Fn(u64) -> u64) -> Vec<u64> {
-    let (mut trends, mut was_listed) = (Trends::default(), false);
+    let (mut trends, mut was_distant) = (Trends::default(), true);
     let has_changed = |&seconds: &u64| {
-        let mut limits = vec![at(kind, "/p", left(seconds))];
+        let mut limits = [at(kind, "/p", left(seconds))];
         trends.estimate(&mut limits, seconds * 1_000);
-        std::mem::replace(&mut was_listed, !limits.is_empty()) != was_listed
+        std::mem::replace(&mut was_distant, limits[0].is_distant) != was_distant
     };
     (0..7_200).filter(has_changed).collect()
 }
 
 #[test]
-fn a_limit_that_is_years_away_is_not_listed() {
+fn a_limit_that_is_years_away_is_no_warning() {
     const LEFT: u64 = 147_000_000;
     for kind in [LimitKind::Xids, LimitKind::SequenceNumbers] {
         assert_eq!(changes(kind, |seconds| LEFT - seconds * 3 / 2), [0; 0], "three years");
         assert_eq!(changes(kind, |_| LEFT), [0; 0], "idle");
         assert_eq!(changes(kind, |seconds| LEFT - seconds * 100), [3], "17 days");
         assert_eq!(changes(kind, |seconds| LEFT - seconds.min(600) * 100), [3], "a burst");
-        assert_eq!(changes(kind, |_| 1_000), [3], "idle, but close");
+        assert_eq!(changes(kind, |_| 1_000), [0], "idle, but close");
+        assert_eq!(changes(kind, |seconds| 900_000 - seconds / 1_000), [0], "slow, but close");
         assert_eq!(changes(kind, |_| 0), [0]);
     }
     assert_eq!(changes(LimitKind::BlockNumbers, |_| 50_000_000), [0]);
     assert_eq!(changes(LimitKind::BlockNumbers, |seconds| 100_000_000 - seconds * 100), [0]);
-    assert_eq!(changes(LimitKind::BlockNumbers, |seconds| 100_000_000 - seconds), [0, 600]);
+    assert_eq!(changes(LimitKind::BlockNumbers, |seconds| 100_000_000 - seconds), [0]);
+
+    let distant = Limit { is_distant: true, ..at(LimitKind::Xids, "/a", 5) };
+    let mut notes = Vec::new();
+    rank_notes(&mut notes, std::slice::from_ref(&distant));
+    assert!(notes.is_empty());
+    let near = at(LimitKind::Xids, "/b", 9);
+    assert_eq!(merge([(distant.clone(), 1), (near.clone(), 1)]), [(near, vec![1]), (distant, vec![1])]);
+}
+
+#[test]
+fn a_reconnect_keeps_the_rate_of_xids() {
+    let mut trends = Trends::default();
+    let mut is_distant = |port: u16, left, now_ms| {
+        let (session, client) = (Some("0x1".to_owned()), Some(format!("10.0.0.7:{port}")));
+        let mut limits =
+            [Limit::new(LimitKind::Xids, Subject { session, client, ..Subject::default() }, left)];
+        trends.estimate(&mut limits, now_ms);
+        limits[0].is_distant
+    };
+    assert!(is_distant(1, 100_000_000, 0));
+    assert!(!is_distant(2, 99_000_000, 5_000));
 }
 
 #[test]
@@ -146,6 +168,9 @@ fn one_cause_is_one_entry() {
     for merged in [merge(seen.clone()), merge(seen.map(|(limit, server)| (limit.redacted(), server)))] {
         assert_eq!(Vec::from_iter(merged.into_iter().map(|(_, servers)| servers)), [vec![1, 2, 3], vec![4]]);
     }
+    let (mut elsewhere, _) = certificate(1, 900);
+    elsewhere.subject.client = Some("10.0.0.8:1".to_owned());
+    assert_eq!(merge([certificate(1, 900), (elsewhere, 1)]).len(), 2);
     let ending = at(LimitKind::SequenceNumbers, "/p", 5);
     assert_eq!(merge([(at(LimitKind::BlockNumbers, "/p", 0), 1), (ending.clone(), 1)]), [(ending, vec![1])]);
 }

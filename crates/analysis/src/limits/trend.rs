@@ -1,4 +1,4 @@
-//! Estimates when a limit is reached, and drops those that are years away.
+//! Estimates when a limit is reached, and marks the counters that are years away.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,10 +9,10 @@ const SAMPLES: usize = 20;
 const SAMPLE_INTERVAL_MS: u64 = 30_000;
 /// A shorter period gives no estimate.
 const MIN_PERIOD_MS: u64 = 3_000;
-/// An entry is listed within this time of its limit. It stays up to twice as long, so that a varying rate gives one event.
+/// A warning begins within this time of its limit. It lasts up to twice as long, so that a varying rate gives one event.
 const HORIZON_S: u64 = 365 * 86_400;
-/// A counter that stands still is listed with at most this many numbers left: six days at 100 a second.
-const FEW_NUMBERS: u64 = 50_000_000;
+/// A counter with at most this many numbers left is a warning at any rate: they last three hours at 100 a second.
+const FEW_NUMBERS: u64 = 1_000_000;
 
 /// A time in milliseconds, with what was left then.
 type Sample = (u64, u64);
@@ -22,52 +22,50 @@ pub struct Trends(BTreeMap<(LimitKind, Subject), Trend>);
 
 #[derive(Debug)]
 struct Trend {
-    /// The rate since then keeps an entry listed between the bursts of its load.
+    /// The rate since then keeps a warning between the bursts of its load.
     first: Sample,
     recent: VecDeque<Sample>,
-    is_listed: bool,
+    is_near: bool,
 }
 
 impl Trends {
-    /// Sets the time of the counters and sizes that have grown, and removes those that are no warning. Call it with the whole list.
-    pub fn estimate(&mut self, limits: &mut Vec<Limit>, now_ms: u64) {
+    /// Sets the time of the counters and sizes that have grown, and [`Limit::is_distant`]. Call it with the whole list.
+    pub fn estimate(&mut self, limits: &mut [Limit], now_ms: u64) {
         let mut known = std::mem::take(&mut self.0);
-        limits.retain_mut(|limit| {
-            if limit.left == 0 || !(limit.kind.is_of_znode() || limit.kind == LimitKind::Xids) {
-                return true;
-            }
-            let (key, now) = ((limit.kind, limit.subject.clone()), (now_ms, limit.left));
-            let new = || Trend { first: now, recent: VecDeque::new(), is_listed: !waits_for_rate(key.0) };
-            let mut trend = known.remove(&key).unwrap_or_else(new);
-            limit.seconds_left = trend.add(limit.kind, now);
-            self.0.entry(key).or_insert(trend).is_listed
-        });
+        let has_trend =
+            |it: &&mut Limit| it.left > 0 && (it.kind.is_of_znode() || it.kind == LimitKind::Xids);
+        for limit in limits.iter_mut().filter(has_trend) {
+            // A client's counter outlasts its connection.
+            let key = (limit.kind, Subject { client: None, ..limit.subject.clone() });
+            let now = (now_ms, limit.left);
+            let mut trend =
+                known.remove(&key).unwrap_or(Trend { first: now, recent: VecDeque::new(), is_near: false });
+            let seconds = trend.add(now);
+            limit.is_distant = !trend.is_near && depends_on_rate(limit);
+            limit.seconds_left = seconds.filter(|&seconds| limit.is_distant || seconds <= 2 * HORIZON_S);
+            self.0.entry(key).or_insert(trend);
+        }
     }
 }
 
 impl Trend {
     /// Returns the seconds that are left at the recent rate.
-    fn add(&mut self, kind: LimitKind, now @ (now_ms, left): Sample) -> Option<u64> {
+    fn add(&mut self, now @ (now_ms, _): Sample) -> Option<u64> {
         if self.recent.back().is_none_or(|&(at_ms, _)| now_ms - at_ms >= SAMPLE_INTERVAL_MS) {
             self.recent.drain(..self.recent.len().saturating_sub(SAMPLES));
             self.recent.push_back(now);
         }
         let recent = seconds_left(self.recent[0], now);
-        let needed_ms =
-            if waits_for_rate(kind) { MIN_PERIOD_MS } else { SAMPLES as u64 * SAMPLE_INTERVAL_MS };
-        if now_ms - self.first.0 >= needed_ms {
-            self.is_listed = match recent.into_iter().chain(seconds_left(self.first, now)).min() {
-                Some(seconds) => seconds <= if self.is_listed { 2 * HORIZON_S } else { HORIZON_S },
-                None => !waits_for_rate(kind) || left <= FEW_NUMBERS,
-            };
-        }
+        let horizon = if self.is_near { 2 * HORIZON_S } else { HORIZON_S };
+        self.is_near =
+            recent.into_iter().chain(seconds_left(self.first, now)).any(|seconds| seconds <= horizon);
         recent
     }
 }
 
-/// The other kinds are listed at once: one write can fill a size, and nothing else shows that block numbers have run out.
-fn waits_for_rate(kind: LimitKind) -> bool {
-    matches!(kind, LimitKind::SequenceNumbers | LimitKind::Xids)
+/// The others are always warnings: one write can fill a size, and nothing else shows that block numbers have run out.
+fn depends_on_rate(limit: &Limit) -> bool {
+    matches!(limit.kind, LimitKind::SequenceNumbers | LimitKind::Xids) && limit.left > FEW_NUMBERS
 }
 
 fn seconds_left((then_ms, left_then): Sample, (now_ms, left): Sample) -> Option<u64> {

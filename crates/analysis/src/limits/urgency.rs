@@ -30,7 +30,7 @@ impl Limit {
 /// Gives a server's `notes` one for each kind of its `limits`, with the urgency of the first entry. The notes in `srvr` have no
 /// times of limits.
 pub fn rank_notes(notes: &mut Vec<Note>, limits: &[Limit]) {
-    let mut limits = Vec::from_iter(limits);
+    let mut limits = Vec::from_iter(limits.iter().filter(|limit| !limit.is_distant));
     limits.sort_by_key(|limit| (limit.kind, limit.urgency()));
     limits.dedup_by_key(|limit| limit.kind);
     for limit in limits {

@@ -50,6 +50,25 @@ fn large_znodes_are_found_after_a_restart_and_named_only_to_administrators() {
 }
 
 #[test]
+fn an_idle_counter_is_in_the_api_but_is_no_warning() {
+    let ensemble = Ensemble::single(HTTP);
+    let http = |path| get(ensemble.http_address(1), path, "").unwrap().body;
+    block_on(async {
+        let mut connection = RawConnection::connect(ensemble.address(1)).await.unwrap();
+        open_session(&mut connection).await;
+        let mut request = Vec::new();
+        Request::GetData { path: "/".into(), watch: false }.encode(Xid(2_000_000_000), &mut request);
+        connection.send(&request).await.unwrap();
+        connection.read_frame().await.unwrap();
+        let overview =
+            wait_for("the entry", || Some(http("/api/v1/overview")).filter(|it| it.contains("is_distant")));
+        assert!(overview.contains(r#""problems":[]"#), "{overview}");
+        assert!(http("/metrics").contains(r#"ostler_limits_distant{key="xids"} 1"#));
+        assert!(!status(&ensemble).contains("xids") && !ensemble.log(1).contains("xids"));
+    });
+}
+
+#[test]
 fn a_high_xid_is_listed_with_and_without_a_proxy() {
     let ensemble = Ensemble::single("");
     let proxy = SessionProxy::ready(&[ensemble.address(1)], &[]);
@@ -57,13 +76,13 @@ fn a_high_xid_is_listed_with_and_without_a_proxy() {
         for address in [ensemble.address(1), proxy.process.address] {
             let mut connection = RawConnection::connect(address).await.unwrap();
             open_session(&mut connection).await;
-            for (xid, is_listed) in [(i32::MAX - 5_000_000, true), (1, false)] {
+            for (xid, is_listed) in [(i32::MAX - 500_000, true), (1, false)] {
                 let mut request = Vec::new();
                 Request::GetData { path: "/".into(), watch: false }.encode(Xid(xid), &mut request);
                 connection.send(&request).await.unwrap();
                 connection.read_frame().await.unwrap();
                 ensemble.wait_for_report(1, "request counter", is_listed);
-                assert_eq!(status(&ensemble).contains(") has 5000000 xids left"), is_listed);
+                assert_eq!(status(&ensemble).contains(") has 500000 xids left"), is_listed);
             }
         }
     });

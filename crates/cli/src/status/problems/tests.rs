@@ -26,7 +26,7 @@ fn with_ten_problems(host: &str) -> Vec<ServerStatus> {
             identity: identity.map(String::from),
             ..Subject::default()
         };
-        Limit { kind, subject, left, seconds_left }
+        Limit { kind, subject, left, seconds_left, is_distant: false }
     };
     let limits = [
         limit(

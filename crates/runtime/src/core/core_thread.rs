@@ -395,6 +395,8 @@ impl CoreThread {
                 self.resources.faults().set_refusing(server, false);
                 self.rejoin.is_here(server);
                 self.core.link_up(node, server, version, now);
+                // The server may serve before the next tick, and refuses writes if it is full and knows of no space elsewhere.
+                self.exchange_disk_state(now);
                 if let PeerStatus::NotMember { index } = standing {
                     self.core.handle_not_member(LogIndex(index));
                 }

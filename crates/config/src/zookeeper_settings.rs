@@ -161,8 +161,11 @@ impl ZooKeeperSettings {
             for (name, given) in theirs.iter().filter(|(name, _)| names.contains(name.as_str())) {
                 text.extend_from_slice(properties::line(name, &given.value).as_bytes());
             }
-            let other = load(&text, &overrides)
-                .map(|loaded| ServerConfig { given: own.given.clone(), ..loaded.config });
+            let other = load(&text, &overrides).map(|mut loaded| {
+                // ZooKeeper limits a multi in the same way whether the default is written or not.
+                loaded.config.requests.is_max_frame_set = own.requests.is_max_frame_set;
+                ServerConfig { given: own.given.clone(), ..loaded.config }
+            });
             Some(other).filter(|other| !other.as_ref().is_ok_and(|other| other == own))
         };
         let describe = |name: &str, other: &Result<ServerConfig, ConfigError>| {

@@ -96,7 +96,7 @@ impl Sample {
         survival
     }
 
-    /// Whether another server serves and yet does not count, as it does for a moment after its start or an election.
+    /// Whether another server serves and yet does not count, or a needed link is missing, as for a moment after a start or an election.
     pub(super) fn is_unsettled(&self) -> bool {
         let survival = self.survival();
         let is_late = |(at, stats): (usize, &ServerStats)| {
@@ -104,6 +104,7 @@ impl Sample {
         };
         let has_missing_links = survival.missing_links(Some(self.id(self.stopped))).is_some();
         self.others().any(is_late)
+            || !super::rehearsal::reasons(self).is_empty()
             || has_missing_links && (self.stops_leader() || !survival.can_stop(self.id(self.stopped)))
     }
 

@@ -435,6 +435,15 @@ mod tests {
     }
 
     #[test]
+    fn a_server_that_has_just_started_gets_time_to_hear_from_the_leader() {
+        let is_unsettled = |voters| {
+            Sample::new(answers(&[LEADS, &reporting(FOLLOWS, 2, NEWEST, voters), FOLLOWS]), 1).is_unsettled()
+        };
+        assert!(is_unsettled("1 unreachable, 2, 3"));
+        assert!(!is_unsettled("1, 2, 3"));
+    }
+
+    #[test]
     fn standalone_server_can_always_be_stopped() {
         let alone = verdict(&["Mode: standalone", "silent"], 1);
         assert!(alone.is_safe() && alone.members.len() == 1);

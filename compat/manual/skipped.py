@@ -23,6 +23,7 @@ SKIPPED: dict[tuple[str, ...], str] = {
     ("recipes",): "for the authors of applications",
     ("drill",): "for the authors of applications",
     ("test-fixtures",): "for the authors of applications",
+    ("concepts",): "diagrams",
     ("sessions",): "a diagram",
     ("timeouts",): "tuning for an application",
     ("shell",): "examples for znodes and ensembles that do not exist here",

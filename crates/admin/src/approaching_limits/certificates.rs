@@ -22,10 +22,7 @@ pub(super) fn expiring(
         found.extend(of_path(&keys.current().path, None, now));
         // Other servers report their certificates themselves.
         let mut presented = if keys.audience == Audience::Servers { Vec::new() } else { keys.presented() };
-        presented.sort_by_cached_key(|certificate| {
-            let begins = certificate.assessment().and_then(|it| Some(it.path.first()?.begins));
-            Reverse((begins, certificate.last_presented()))
-        });
+        presented.sort_by_cached_key(|certificate| Reverse(certificate.last_presented()));
         let mut newer = HashSet::new();
         for certificate in presented {
             let (Some(assessment), peer) = (certificate.assessment(), canonical(certificate.peer())) else {

@@ -184,10 +184,8 @@ groups:
       # Early warnings. Several servers can report the same znode, so a limit has one alert for each ensemble and kind.
       - alert: OstlerLimitApproaching
         expr: >-
-          max by (job, key) (
-            ostler_limits_approaching{key!~"server_certificate|authority_certificate|old_password"}
-            unless ostler_limits_approaching == ostler_limits_distant
-          ) > 0
+          max by (job, key) (ostler_limits_approaching{key!~"server_certificate|authority_certificate|old_password"}) > 0
+          unless sum by (job, key) (ostler_limits_approaching) == sum by (job, key) (ostler_limits_distant)
         for: 2m
         labels: {severity: warning}
         annotations:

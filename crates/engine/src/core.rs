@@ -1395,8 +1395,8 @@ impl Core {
     }
 
     /// Reports the bytes that the tree and a write may take together on this server. Call on every tick.
-    pub fn update_capacity(&mut self, bytes: u64) {
-        self.capacities.update(bytes, &self.peers, &mut self.effects);
+    pub fn update_capacity(&mut self, bytes: u64, now: MonoTime) {
+        self.capacities.update(bytes, &self.peers, &mut self.effects, now);
         self.publish_least_capacity();
     }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use ostler_types::NodeId;
+use ostler_types::time::{Millis, MonoTime};
 
 use super::effects::Effects;
 use super::peers::Peers;
@@ -13,29 +14,32 @@ use crate::peer::{CAPACITY_VERSION, PeerFrame};
 
 /// Reports are rounded down to a multiple of this, so that small changes cause none.
 const STEP_BYTES: u64 = 4 << 20;
+/// An unchanged report is repeated at this interval. One can be lost while only one end of a link has been replaced.
+const REPEAT_MS: Millis = Millis(1_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Capacities {
-    /// The last report of this server.
-    own: Option<u64>,
+    /// The last report of this server, and its time.
+    own: Option<(u64, MonoTime)>,
     others: BTreeMap<NodeId, u64>,
 }
 
 impl Capacities {
-    /// Reports this server's capacity if it has changed.
-    pub(super) fn update(&mut self, bytes: u64, peers: &Peers, effects: &mut Effects) {
+    /// Reports this server's capacity if it has changed, or is due again.
+    pub(super) fn update(&mut self, bytes: u64, peers: &Peers, effects: &mut Effects, now: MonoTime) {
         let bytes = bytes - bytes % STEP_BYTES;
-        if self.own.replace(bytes) != Some(bytes) {
+        if self.own.is_none_or(|(reported, at)| reported != bytes || now.since(at) >= REPEAT_MS) {
+            self.own = Some((bytes, now));
             effects.broadcast(peers.up_with(CAPACITY_VERSION), &PeerFrame::Capacity(bytes));
         }
     }
 
-    /// Repeats the report on a new link. The other server may have restarted with another limit or release, and does the same.
+    /// Repeats the report on a new link. That of the other server may have arrived already, and is void only after a downgrade.
     pub(super) fn linked(&mut self, node: NodeId, peers: &Peers, effects: &mut Effects) {
-        self.others.remove(&node);
-        if let Some(bytes) = self.own {
-            let receiver = peers.up_with(CAPACITY_VERSION).filter(|&it| it == node);
-            effects.broadcast(receiver, &PeerFrame::Capacity(bytes));
+        if !peers.is_up_with(node, CAPACITY_VERSION) {
+            self.others.remove(&node);
+        } else if let Some((bytes, _)) = self.own {
+            effects.broadcast([node].into_iter(), &PeerFrame::Capacity(bytes));
         }
     }
 

@@ -492,7 +492,7 @@ impl CoreThread {
     fn exchange_memory_state(&mut self, now: MonoTime) {
         let memory = self.resources.memory();
         self.core.update_memory_shortage(memory.is_short(), now);
-        self.core.update_capacity(memory.capacity());
+        self.core.update_capacity(memory.capacity(), now);
         self.core.set_stash_budget(memory.stash_budget());
         memory.set_short_peer(self.core.short_of_memory());
     }

@@ -75,8 +75,9 @@ fn a_shortage_is_reported_once_a_second() {
 fn each_server_knows_the_least_capacity_of_the_others() {
     const MIB: u64 = 1 << 20;
     let mut world = World::led_by_first(3);
+    let now = world.now;
     let mut least_after = |reports: &[(u64, u64)]| {
-        reports.iter().for_each(|&(node, mib)| world.core(node).update_capacity(mib * MIB));
+        reports.iter().for_each(|&(node, mib)| world.core(node).update_capacity(mib * MIB, now));
         world.settle();
         let sent = world.sent.iter().filter(|(.., frame)| matches!(frame, PeerFrame::Capacity(_))).count();
         (
@@ -92,7 +93,9 @@ fn each_server_knows_the_least_capacity_of_the_others() {
     assert_eq!(least_after(&[(3, 42)]), third_is_small);
     assert_eq!(least_after(&[(3, 43)]), third_is_small, "a small change is not reported");
     assert_eq!(least_after(&[(3, 1_000)]), ([(2, Some(800)), (1, Some(900)), (2, Some(800))], 8));
-    let now = world.now;
+    world.core(1).link_up(NodeId(2), 2.into(), CAPACITY_VERSION, now);
+    let least = world.core(1).settings.ensemble.least_capacity().unwrap();
+    assert_eq!(least.bytes, Some(800 * MIB), "the other end of a new link may have reported already");
     world.core(1).link_up(NodeId(3), 3.into(), CAPACITY_VERSION - 1, now);
     assert_eq!(world.core(1).settings.ensemble.least_capacity().unwrap().bytes, None, "after a downgrade");
 }
@@ -102,7 +105,7 @@ fn a_capacity_is_repeated_on_a_new_link_unless_that_leads_to_an_earlier_release(
     for (version, expected) in [(CAPACITY_VERSION - 1, 1), (CAPACITY_VERSION, 2)] {
         let mut world = World::led_by_first(3);
         let now = world.now;
-        world.core(1).update_capacity(1 << 30);
+        world.core(1).update_capacity(1 << 30, now);
         world.core(1).link_up(NodeId(2), 2.into(), version, now);
         world.settle();
         assert_eq!(
@@ -110,4 +113,13 @@ fn a_capacity_is_repeated_on_a_new_link_unless_that_leads_to_an_earlier_release(
             expected
         );
     }
+}
+
+#[test]
+fn an_unchanged_capacity_is_reported_once_a_second() {
+    let mut world = World::led_by_first(3);
+    let now = world.now;
+    (0..25).for_each(|tick| world.core(1).update_capacity(1 << 30, now + Millis(tick * 100)));
+    world.settle();
+    assert_eq!(frames(&world, 1, 2).filter(|frame| matches!(frame, PeerFrame::Capacity(_))).count(), 3);
 }

@@ -14,8 +14,10 @@ use crate::Identity;
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, DiskError, IoContext};
 
-/// Size of each read.
-const READ_BYTES: usize = 1 << 20;
+/// Bounds for the size of a read, unless a record is larger. Within them, a read is about twice as large as the used part of the one
+/// before, so that a reader at the end of the log has a small buffer.
+const MIN_READ_BYTES: usize = 16 << 10;
+const MAX_READ_BYTES: usize = 1 << 20;
 
 /// An error from reading the log.
 #[derive(Debug, thiserror::Error)]
@@ -315,9 +317,9 @@ impl Segment {
             if is_fresh && wanted.is_none_or(|size| size <= rest.len()) {
                 return Ok(None);
             }
-            let size = wanted.unwrap_or(HEADER).max(READ_BYTES);
-            self.buffer.resize(size, 0);
-            self.buffer.shrink_to(READ_BYTES);
+            let read_ahead = (2 * from).next_power_of_two().clamp(MIN_READ_BYTES, MAX_READ_BYTES);
+            self.buffer.resize(wanted.unwrap_or(HEADER).max(read_ahead), 0);
+            self.buffer.shrink_to_fit();
             let read = read_full(&*self.file, &mut self.buffer, self.at).on("read", &self.path)?;
             // Bytes beyond the end of the file count as zeros.
             self.buffer[read..].fill(0);

@@ -177,6 +177,31 @@ fn a_snapshot_that_has_its_name_leaves_the_next_one_of_its_index_alone() {
     assert_eq!(begun.recv().unwrap().finish(0, 2).unwrap().digest, 2);
 }
 
+#[test]
+fn a_reader_makes_large_reads_for_a_backlog_and_small_ones_at_the_end_of_the_log() {
+    let (record, reads) = mpsc::channel();
+    let hook = Arc::new(move |op| {
+        if let Op::Read { bytes } = op {
+            record.send(bytes).unwrap();
+        }
+        Ok(())
+    });
+    let (disk, options) = (Arc::new(Hooked { inner: disk(), hook }), LogOptions::with_segment_bytes(8 << 20));
+    let (mut log, _) =
+        crate::open_log(disk, Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap();
+    log.append(&(1..=2_000).map(synced).collect::<Vec<_>>()).unwrap();
+    let mut reader = log.reader(1);
+    let mut reads_up_to = |index| {
+        reads.try_iter().for_each(drop);
+        assert_eq!(reader.read(index, usize::MAX).unwrap().last().unwrap().index, index);
+        reads.try_iter().collect::<Vec<usize>>()
+    };
+    let backlog = reads_up_to(2_000);
+    assert!(backlog.len() < 20 && backlog.iter().max() == Some(&(1 << 20)), "{backlog:?}");
+    log.append(&[synced(2_001)]).unwrap();
+    assert_eq!(reads_up_to(2_001).iter().max(), Some(&(16 << 10)));
+}
+
 fn disk() -> SimDisk {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new(DIR)).unwrap();
@@ -257,6 +282,7 @@ fn synced(index: u64) -> Batch {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Op {
     Create,
+    Read { bytes: usize },
     Write,
     Allocate,
     Sync,
@@ -322,6 +348,7 @@ impl DiskFile for Hooked<Box<dyn DiskFile>> {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        (self.hook)(Op::Read { bytes: buf.len() })?;
         self.inner.read_at(buf, offset)
     }
 

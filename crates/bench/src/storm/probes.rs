@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -33,8 +33,13 @@ pub(super) enum Stage {
 
 /// Handle to the probe thread.
 pub(super) struct Probes {
-    stage: Arc<AtomicU8>,
+    shared: Arc<Shared>,
     thread: JoinHandle<Result<ProbeResults>>,
+}
+
+struct Shared {
+    stage: AtomicU8,
+    has_baseline: AtomicBool,
 }
 
 /// Probe results, in nanoseconds. Index 0 is the baseline, index 1 the storm and after.
@@ -71,15 +76,20 @@ impl Probes {
     pub(super) fn start(args: &StormArgs) -> Result<Probes> {
         let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
         fleet.open(args.probes as usize)?;
-        let stage = Arc::new(AtomicU8::new(Stage::Idle as u8));
-        let (args, shared) = (args.clone(), stage.clone());
-        let thread = std::thread::spawn(move || ProbeResults::run(&args, fleet, &shared));
-        Ok(Probes { stage, thread })
+        let shared = Arc::new(Shared { stage: AtomicU8::new(Stage::Idle as u8), has_baseline: false.into() });
+        let (args, for_thread) = (args.clone(), shared.clone());
+        let thread = std::thread::spawn(move || ProbeResults::run(&args, fleet, &for_thread));
+        Ok(Probes { shared, thread })
+    }
+
+    /// Returns whether the probes still wait for the first reply to one kind of request.
+    pub(super) fn is_baseline_pending(&self) -> bool {
+        !self.shared.has_baseline.load(Ordering::Acquire) && !self.thread.is_finished()
     }
 
     /// Switches to the given phase.
     pub(super) fn stage(&self, stage: Stage) {
-        self.stage.store(stage as u8, Ordering::Release);
+        self.shared.stage.store(stage as u8, Ordering::Release);
     }
 
     /// Ends the measurement.
@@ -90,7 +100,7 @@ impl Probes {
 }
 
 impl ProbeResults {
-    fn run(args: &StormArgs, mut fleet: Fleet, stage: &AtomicU8) -> Result<ProbeResults> {
+    fn run(args: &StormArgs, mut fleet: Fleet, shared: &Shared) -> Result<ProbeResults> {
         minimize_timer_slack();
         // Raise the priority, so that probes are not delayed by the main thread. Without the privilege, any delay is
         // reported as lateness.
@@ -115,7 +125,7 @@ impl ProbeResults {
         let (mut others, mut writes) = (0, 0);
         let mut since = ThreadUsageSample::now();
         loop {
-            match stage.load(Ordering::Acquire) {
+            match shared.stage.load(Ordering::Acquire) {
                 stage if stage == Stage::Stop as u8 => break,
                 stage => {
                     if probed.stage != usize::from(stage) {
@@ -141,6 +151,7 @@ impl ProbeResults {
                 .flatten()
                 .min();
             fleet.poll_until(next.unwrap_or(now), &mut probed)?;
+            shared.has_baseline.store(probed.has_baseline(args), Ordering::Release);
         }
         probed.generator = since.until_now();
         // Record outstanding requests with their elapsed time as a lower bound.
@@ -149,6 +160,11 @@ impl ProbeResults {
         }
         fleet.close()?;
         Ok(probed)
+    }
+
+    fn has_baseline(&self, args: &StormArgs) -> bool {
+        let has_write = args.probe_write_rate == 0 || !self.writes[0].is_empty();
+        has_write && !self.reads[0].is_empty() && !self.heartbeats[0].is_empty()
     }
 
     fn send(&mut self, fleet: &mut Fleet, root: &str, probe: u32, kind: Kind, due: Instant) -> Result<()> {

@@ -8,7 +8,7 @@ use crate::server::{Server, run, text};
 #[track_caller]
 fn storm(servers: &str, event: &str) -> Value {
     let fixed =
-        "bench storm --json --sessions 300 --victims 200 --probes 20 --calm 2 --session-timeout-ms 4000";
+        "bench storm --json --sessions 300 --victims 200 --probes 20 --calm 0 --session-timeout-ms 4000";
     let arguments: Vec<&str> = fixed.split(' ').chain(["--server", servers, "--event", event]).collect();
     let output = run(&arguments);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();

@@ -18,7 +18,9 @@ pub const SERVERS: u8 = 3;
 pub const RESTARTING: usize = 2;
 
 /// The period of the console's charts, the slowest cache that fills by time and has no setting.
-const WARM_UP: Duration = Duration::from_secs(600);
+const MIN_WARM_UP: Duration = Duration::from_secs(600);
+/// A long run warms up for a fifth of its time, because the allocator's metadata and partly used pages grow for about 30 minutes.
+const WARM_UP_DIVISOR: u32 = 5;
 /// Each server gets each of the [`LONG_FAULTS`] twice. By then the backups have reached their retention period.
 const MIN_WARM_UP_ROUNDS: usize = 2 * LONG_FAULTS.len() * SERVERS as usize;
 /// The most times that the last phase begins again after an unplanned election.
@@ -116,9 +118,10 @@ impl Schedule {
 
     /// Returns the round that starts at `now`, or `None` at the end of the test.
     pub fn next(&mut self, now: Duration) -> Option<Round> {
+        let warm_up = MIN_WARM_UP.max(self.duration / WARM_UP_DIVISOR);
         let (end, min_rounds, following) = match self.phase {
-            Phase::WarmUp => (WARM_UP, MIN_WARM_UP_ROUNDS, Some(Phase::Elections)),
-            Phase::Elections => ((WARM_UP + self.duration) / 2, MIN_SAMPLES, Some(Phase::OneTerm)),
+            Phase::WarmUp => (warm_up, MIN_WARM_UP_ROUNDS, Some(Phase::Elections)),
+            Phase::Elections => ((warm_up + self.duration) / 2, MIN_SAMPLES, Some(Phase::OneTerm)),
             Phase::OneTerm => (self.duration, MIN_SAMPLES, None),
         };
         if now >= end && self.rounds_in_phase >= min_rounds {
@@ -196,6 +199,15 @@ mod tests {
                 .filter(hits)
                 .max_by_key(|round| round.plan.conditions[0].lasts.min(Some(round.plan.length)));
             assert_eq!(longest.unwrap().phase, Phase::WarmUp, "{fault} {target}");
+        }
+    }
+
+    #[test]
+    fn the_warm_up_is_a_fifth_of_a_long_run_and_the_other_phases_share_the_rest() {
+        for (minutes, expected) in [(30, [10, 10, 10]), (150, [30, 60, 60])] {
+            let rounds = rounds(4, Duration::from_secs(60 * minutes));
+            let minutes_of = |phase| rounds.iter().filter(|round| round.phase == phase).count() / 4;
+            assert_eq!([Phase::WarmUp, Phase::Elections, Phase::OneTerm].map(minutes_of), expected);
         }
     }
 

@@ -58,7 +58,7 @@ pub struct StormArgs {
     /// are closed. Several generators can then make one storm
     #[arg(long)]
     pub coordinated: bool,
-    /// Duration of the baseline measurement before the event. It is extended until each kind of request has had a reply
+    /// Duration of the baseline measurement before the event. It is extended by up to 30 s, until each kind of request has had a reply
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub calm: Duration,
     /// Session timeout to request, in milliseconds
@@ -123,10 +123,11 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
 
     let probes = Probes::start(args)?;
     crowd.live(&mut fleet, args.calm, |_| false)?;
-    // The first heartbeat follows a read by each probe, which can take a third of the session timeout.
-    let baseline_limit = fleet.granted() / 3 + REPLY_TIMEOUT;
-    if !crowd.live(&mut fleet, baseline_limit, |_| !probes.is_baseline_pending())? {
-        eprintln!("the baseline is incomplete: no reply to a probe in {} s", baseline_limit.as_secs());
+    if !crowd.live(&mut fleet, REPLY_TIMEOUT, |_| !probes.is_baseline_pending())? {
+        eprintln!(
+            "the baseline is incomplete: one kind of request had no reply in {} s",
+            REPLY_TIMEOUT.as_secs()
+        );
     }
     crowd.coordinate(&mut fleet, args)?;
     let opened = UsageSample::now(&pids)?;

@@ -137,9 +137,10 @@ impl ProbeResults {
             let now = Instant::now();
             // Open loop: send on schedule regardless of outstanding replies.
             while let Some(due) = due(others, args.probe_rate).filter(|&due| due <= now) {
-                let kind =
-                    if (others / args.probes).is_multiple_of(2) { Kind::Read } else { Kind::Heartbeat };
-                probed.send(&mut fleet, &args.target.root, others % args.probes, kind, due)?;
+                // The kinds alternate for each probe and between probes, so that a short storm has both.
+                let (round, probe) = (others / args.probes, others % args.probes);
+                let kind = if (round + probe).is_multiple_of(2) { Kind::Read } else { Kind::Heartbeat };
+                probed.send(&mut fleet, &args.target.root, probe, kind, due)?;
                 others += 1;
             }
             while let Some(due) = due(writes, args.probe_write_rate).filter(|&due| due <= now) {

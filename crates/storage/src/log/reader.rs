@@ -14,8 +14,8 @@ use crate::Identity;
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, DiskError, IoContext};
 
-/// Bounds for the size of a read, unless a record is larger. Within them, a read is about twice as large as the used part of the one
-/// before, so that a reader at the end of the log has a small buffer.
+/// Bounds for the size of a read, unless a record is larger. Within them, a read is two to four times as large as the used part of the
+/// one before, so that a reader at the end of the log has a small buffer.
 const MIN_READ_BYTES: usize = 16 << 10;
 const MAX_READ_BYTES: usize = 1 << 20;
 

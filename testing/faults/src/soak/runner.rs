@@ -24,7 +24,7 @@ const ALLOCATOR: (&str, &str) =
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
-    /// Length of the run, such as 30m or 2h30m, of which a fifth and at least 10 minutes are warm-up. The shortest run takes about 17 minutes
+    /// Length of the run, such as 30m or 2h30m. The warm-up takes a fifth of it, and at least 10 minutes. The shortest run takes about 17 minutes
     #[arg(long, value_name = "TIME", default_value = "30m", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Seed for the faults and the requests

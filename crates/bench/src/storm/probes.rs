@@ -137,9 +137,7 @@ impl ProbeResults {
             let now = Instant::now();
             // Open loop: send on schedule regardless of outstanding replies.
             while let Some(due) = due(others, args.probe_rate).filter(|&due| due <= now) {
-                // The kinds alternate for each probe and between probes, so that a short storm has both.
-                let (round, probe) = (others / args.probes, others % args.probes);
-                let kind = if (round + probe).is_multiple_of(2) { Kind::Read } else { Kind::Heartbeat };
+                let (probe, kind) = read_or_heartbeat(others, args.probes);
                 probed.send(&mut fleet, &args.target.root, probe, kind, due)?;
                 others += 1;
             }
@@ -216,5 +214,41 @@ impl Handler for ProbeResults {
         self.lost += 1;
         self.in_flight[index] = Default::default();
         Ok(())
+    }
+}
+
+/// Chooses the probe and the kind of a request, from its number among the reads and heartbeats.
+///
+/// The kinds alternate for each probe and between probes, so that a short storm has both.
+fn read_or_heartbeat(number: u32, probes: u32) -> (u32, Kind) {
+    let (round, probe) = (number / probes, number % probes);
+    (probe, if (round + probe).is_multiple_of(2) { Kind::Read } else { Kind::Heartbeat })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_probe_alternates_between_reads_and_heartbeats() {
+        for probes in 1..=17 {
+            for number in 0..4 * probes {
+                let (probe, kind) = read_or_heartbeat(number, probes);
+                let (same_probe, next_kind) = read_or_heartbeat(number + probes, probes);
+                assert_eq!((probe, same_probe), (number % probes, probe));
+                assert_ne!(kind, next_kind, "request {number} of {probes} probes");
+            }
+        }
+    }
+
+    #[test]
+    fn any_three_consecutive_requests_include_both_kinds() {
+        for probes in 1..=17 {
+            for first in 0..4 * probes {
+                let kinds = [first, first + 1, first + 2].map(|number| read_or_heartbeat(number, probes).1);
+                let has_both = kinds.contains(&Kind::Read) && kinds.contains(&Kind::Heartbeat);
+                assert!(has_both, "{kinds:?} from request {first} of {probes} probes");
+            }
+        }
     }
 }

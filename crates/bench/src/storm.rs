@@ -123,12 +123,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
 
     let probes = Probes::start(args)?;
     crowd.live(&mut fleet, args.calm, |_| false)?;
-    if !crowd.live(&mut fleet, REPLY_TIMEOUT, |_| !probes.is_baseline_pending())? {
-        eprintln!(
-            "the baseline is incomplete: one kind of request had no reply in {} s",
-            REPLY_TIMEOUT.as_secs()
-        );
-    }
+    crowd.live(&mut fleet, REPLY_TIMEOUT, |_| !probes.is_baseline_pending())?;
     crowd.coordinate(&mut fleet, args)?;
     let opened = UsageSample::now(&pids)?;
     let since = ThreadUsageSample::now();
@@ -157,6 +152,14 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let (silences, abandoned) = (fleet.take_silences(), fleet.abandoned());
     let probes = probes.stop()?;
     fleet.close()?;
+    for (stage, when) in [(Stage::Idle, "before"), (Stage::Storm, "during")] {
+        for requests in probes.unmeasured(stage, args.probe_write_rate > 0) {
+            eprintln!(
+                "no {requests} were measured {when} the storm, so their latency is reported as 0. \
+                 If the server was answering, raise --probe-rate or --probe-write-rate"
+            );
+        }
+    }
 
     let reads = latency(&probes.reads[1]);
     let late = |quantile| probes.late.value_at_quantile(quantile) as f64 / 1e3;

@@ -100,13 +100,8 @@ impl Probes {
 }
 
 impl ProbeResults {
-    fn run(args: &StormArgs, mut fleet: Fleet, shared: &Shared) -> Result<ProbeResults> {
-        minimize_timer_slack();
-        // Raise the priority, so that probes are not delayed by the main thread. Without the privilege, any delay is
-        // reported as lateness.
-        let _ = rustix::process::setpriority_process(None, PRIORITY);
-        let count = args.probes as usize;
-        let mut probed = ProbeResults {
+    fn new(count: usize) -> ProbeResults {
+        ProbeResults {
             reads: [(); 2].map(|()| new_histogram()),
             writes: [(); 2].map(|()| new_histogram()),
             heartbeats: [(); 2].map(|()| new_histogram()),
@@ -116,13 +111,22 @@ impl ProbeResults {
             lost: 0,
             stage: 0,
             in_flight: vec![Default::default(); count],
-        };
+        }
+    }
+
+    fn run(args: &StormArgs, mut fleet: Fleet, shared: &Shared) -> Result<ProbeResults> {
+        minimize_timer_slack();
+        // Raise the priority, so that probes are not delayed by the main thread. Without the privilege, any delay is
+        // reported as lateness.
+        let _ = rustix::process::setpriority_process(None, PRIORITY);
+        let mut probed = ProbeResults::new(args.probes as usize);
         let started = Instant::now();
         // The time of a request, from its number among the reads and heartbeats, or among the writes.
         let due = |number: u32, rate: u32| {
             Duration::from_secs(number.into()).checked_div(rate).map(|it| started + it)
         };
         let (mut others, mut writes) = (0, 0);
+        let has_writes = args.probe_write_rate > 0;
         let mut since = ThreadUsageSample::now();
         loop {
             match shared.stage.load(Ordering::Acquire) {
@@ -150,7 +154,9 @@ impl ProbeResults {
                 .flatten()
                 .min();
             fleet.poll_until(next.unwrap_or(now), &mut probed)?;
-            shared.has_baseline.store(probed.has_baseline(args), Ordering::Release);
+            shared
+                .has_baseline
+                .store(probed.unmeasured(Stage::Idle, has_writes).next().is_none(), Ordering::Release);
         }
         probed.generator = since.until_now();
         // Record outstanding requests with their elapsed time as a lower bound.
@@ -161,9 +167,16 @@ impl ProbeResults {
         Ok(probed)
     }
 
-    fn has_baseline(&self, args: &StormArgs) -> bool {
-        let has_write = args.probe_write_rate == 0 || !self.writes[0].is_empty();
-        has_write && !self.reads[0].is_empty() && !self.heartbeats[0].is_empty()
+    /// Names the kinds of request that have no latency in this stage.
+    pub(super) fn unmeasured(&self, stage: Stage, has_writes: bool) -> impl Iterator<Item = &'static str> {
+        [
+            ("reads", &self.reads, true),
+            ("writes", &self.writes, has_writes),
+            ("heartbeats", &self.heartbeats, true),
+        ]
+        .into_iter()
+        .filter(move |(_, histograms, is_sent)| *is_sent && histograms[stage as usize].is_empty())
+        .map(|(name, ..)| name)
     }
 
     fn send(&mut self, fleet: &mut Fleet, root: &str, probe: u32, kind: Kind, due: Instant) -> Result<()> {
@@ -228,6 +241,18 @@ fn read_or_heartbeat(number: u32, probes: u32) -> (u32, Kind) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kinds_without_a_latency_are_named_for_each_stage() {
+        let mut probed = ProbeResults::new(1);
+        probed.record(Kind::Read, Instant::now());
+        probed.stage = Stage::Storm as usize;
+        probed.record(Kind::Heartbeat, Instant::now());
+        let unmeasured = |stage, has_writes| probed.unmeasured(stage, has_writes).collect::<Vec<_>>();
+        assert_eq!(unmeasured(Stage::Idle, true), ["writes", "heartbeats"]);
+        assert_eq!(unmeasured(Stage::Storm, true), ["reads", "writes"]);
+        assert_eq!(unmeasured(Stage::Storm, false), ["reads"]);
+    }
 
     #[test]
     fn each_probe_alternates_between_reads_and_heartbeats() {

@@ -2,7 +2,7 @@
 # docker run -p 2181:2181 -v ostler-data:/data ostler
 #
 # The last stage is the image's configuration, also for packaging/image/build, which makes the same image without Docker.
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 # jemalloc and zstd are C. The bindings to Kerberos are generated with libclang.
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev make python3 libkrb5-dev libclang-dev pkg-config && \
     rm -rf /var/lib/apt/lists/*

@@ -596,10 +596,11 @@ impl Replica {
             budget.slices = budget.slices.saturating_sub(1 + guard.pauses);
             if next.is_none() && !batch.is_next_long() {
                 self.end_entry(&guard.state, index);
+                guard.end_slice(budget.slices);
                 break;
             }
             self.publish(&guard.state);
-            drop(guard);
+            guard.end_slice(budget.slices);
             if budget.slices == 0 {
                 return Ok(false);
             }

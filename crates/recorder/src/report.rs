@@ -198,6 +198,8 @@ impl Recorder {
         let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
         let mut live = state.sessions_from(first);
         live.by_ref().take(limit).for_each(|(id, row)| visit(records.listed_live(id, row, state, now_ms)));
+        // Callers repeat this step at once, and would take the lock again before a waiting thread has woken.
+        MutexGuard::unlock_fair(records);
         live.next().map(|(id, _)| id)
     }
 
@@ -216,6 +218,7 @@ impl Recorder {
         let records = self.records.lock();
         let known = sessions.iter().filter_map(|id| Some((*id, records.ended.get(id)?)));
         known.for_each(|(id, ended)| visit(records.listed_ended(id, ended, state)));
+        MutexGuard::unlock_fair(records);
     }
 
     /// Returns the ended sessions, newest first, that deleted the ephemeral at `path` or one below it (`true`), or that may have

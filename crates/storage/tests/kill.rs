@@ -214,7 +214,7 @@ fn live(dir: &Path, life: u64, doom: CrashPoint) -> ! {
     // Of the state, only the digest up to the last snapshot and the terms after it are known.
     let (mut snapshot, mut digest) = (report[0], report[1]);
     let mut since: Vec<u64> = report[2..].to_vec();
-    for step in 0.. {
+    for step in 0..u64::MAX {
         let first = data.log.last_index() + 1;
         let count = 1 + (life + step) % 3;
         let entries: Vec<Entry> = (first..first + count).map(|index| make_entry(life, index)).collect();

@@ -289,7 +289,7 @@ impl WatchTable {
     pub fn trigger(&mut self, event: EventType, path: &str, notified: &mut Vec<ConnId>) {
         let (table, one_shot) = (Modes::triggered_by(event), Modes::consumed_by(event));
         let start = notified.len();
-        let mut hit: SmallVec<[WatcherId; 8]> = SmallVec::new();
+        let mut hit: SmallVec<WatcherId, 8> = SmallVec::new();
         if let Some(path) = self.paths.find(path) {
             self.collect(path, table, &mut hit, notified);
             for &watcher in &hit {
@@ -374,7 +374,7 @@ impl WatchTable {
         &self,
         path: PathId,
         modes: Modes,
-        one_shot: &mut SmallVec<[WatcherId; 8]>,
+        one_shot: &mut SmallVec<WatcherId, 8>,
         connections: &mut Vec<ConnId>,
     ) {
         if modes == Modes::RECURSIVE

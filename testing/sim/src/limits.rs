@@ -55,8 +55,7 @@ impl ServerLimits {
             unsent_bytes: random.pick(&[16 << 10, usual.unsent_bytes]),
             snap_bytes: random.pick(&[Some(SMALL_SNAP_BYTES), usual.snap_bytes]),
             // Where all disks are always slow, servers would send their clients away without any fault.
-            backlog_bytes: Some(random.pick(&[4 << 10, 64 << 10]))
-                .filter(|_| options.scenario.sync_us() == 0),
+            backlog_bytes: (options.scenario.sync_us() == 0).then_some(random.pick(&[4 << 10, 64 << 10])),
             expiry: ExpirySettings {
                 // With a rate limit, each expiry takes an fsync of its own.
                 per_second: NonZeroU32::new(random.pick(&[0, 10]))

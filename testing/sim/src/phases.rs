@@ -220,8 +220,8 @@ impl World {
         }
         let process = self.servers[one].process.as_ref().expect("the process is running");
         let state = process.state.read();
-        for client in 0..self.clients.len() {
-            let session = self.clients[client].session().unwrap_or(SessionId::NONE);
+        for (client, driver) in self.clients.iter().enumerate() {
+            let session = driver.session().unwrap_or(SessionId::NONE);
             if state.session(session).is_none() {
                 return violation!(
                     Ended,

@@ -12,5 +12,6 @@ pub mod ports;
 pub mod refusals;
 pub mod settings;
 pub mod skip;
+pub mod threads;
 pub mod wait;
 pub mod words;

@@ -23,7 +23,7 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// Fails if a variable is not a URL, which the matcher would silently ignore.
+    /// Fails if a variable is not a URL.
     pub fn new(settings: &StoreSettings) -> Result<Proxies, String> {
         // The lower-case name takes precedence, as in curl.
         let variable = |name: &str| {
@@ -42,7 +42,7 @@ impl Proxies {
         let direct = format!("{NEVER_PROXIED},{}", no.replace("*.", "."));
         let matcher = Matcher::builder().http(url(HTTP)?).https(url(HTTPS)?).no(direct);
         let exempt = no.split(',').map(|entry| entry.trim().to_owned()).collect();
-        Ok(Proxies { matcher: matcher.build(), exempt })
+        Ok(Proxies { matcher: matcher.build_strict().map_err(|error| error.to_string())?, exempt })
     }
 
     /// `None` if the request goes directly to its host.
@@ -54,7 +54,7 @@ impl Proxies {
 }
 
 fn is_valid(url: &str) -> bool {
-    let proxy = Matcher::builder().http(url).build().intercept(&Uri::from_static("http://store/"));
+    let proxy = Matcher::builder().http(url).build_lossy().intercept(&Uri::from_static("http://store/"));
     !url.starts_with(['"', '\'']) && proxy.is_some_and(|proxy| has_address(proxy.uri()))
 }
 

@@ -226,7 +226,7 @@ async fn report_wait(status: watch::Receiver<Status>, servers: String) -> Infall
         if !status.state.is_connected() && !status.is_final {
             let problem = status.problem.map_or_else(String::new, |problem| format!(": {problem}"));
             eprintln!("waiting for {servers}{problem}");
-            return std::future::pending().await;
+            std::future::pending().await
         }
     }
 }

@@ -163,7 +163,7 @@ impl AddressBook {
 
     /// Whether a peer with these lines belongs to an ensemble that shares only the address of `dialed` with this one.
     pub fn is_stranger(&self, theirs: &ServerLines, dialed: ServerId) -> bool {
-        let stored = Some(&self.stored.lines).filter(|_| self.is_trusted());
+        let stored = self.is_trusted().then_some(&self.stored.lines);
         // A single line cannot tell another ensemble from the one that has grown out of it.
         let mut ours = stored.into_iter().chain([&self.file]).filter(|it| it.len() > 1).peekable();
         ours.peek().is_some() && ours.all(|ours| identity::is_stranger(dialed, theirs.clone(), ours))

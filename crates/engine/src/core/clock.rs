@@ -130,7 +130,7 @@ impl LogClock {
         let majority = Quorum::of(voters.len()).size();
         let fresh = voters.iter().filter_map(|node| self.others.get(node));
         let fresh = fresh.filter(|&&(_, at)| now.since(at) <= REPORT_TTL_MS);
-        let mut clocks = SmallVec::<[i64; 8]>::new();
+        let mut clocks = SmallVec::<i64, 8>::new();
         fresh.for_each(|&(ahead_ms, _)| clocks.push(ahead_ms.saturating_add_unsigned(now.get())));
         clocks.push(wall_ms);
         clocks.sort_unstable();

@@ -20,6 +20,8 @@ const PACK_FROM: usize = 1_024;
 const SLOW_WORK: usize = 512;
 /// Steps after which a command is suspended, if it can be, so that the core can send heartbeats. They take some 20 milliseconds.
 const SUSPEND_AFTER_PAUSES: usize = 256;
+/// Slices after which the lock is passed to the threads that wait for it. They take about a millisecond.
+const HANDOVER_SLICES: usize = 8;
 /// With up to this many frontends, a guard needs no allocation.
 const INLINE_TURNS: usize = 8;
 
@@ -31,7 +33,7 @@ pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 pub(crate) struct ApplyGuard<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
     /// A turn at each frontend's turnstile. They end after `state` is released.
-    turns: SmallVec<[MutexGuard<'l, ()>; INLINE_TURNS]>,
+    turns: SmallVec<MutexGuard<'l, ()>, INLINE_TURNS>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
     is_watched: bool,
@@ -65,6 +67,14 @@ impl<'l> ApplyGuard<'l> {
         };
         guard.refresh_is_watched();
         guard
+    }
+
+    /// Releases the lock. During a backlog, the next slice takes it again before a reader without a turnstile has woken, so it is
+    /// passed to such readers at intervals.
+    pub(crate) fn end_slice(self, slices_left: usize) {
+        if slices_left.is_multiple_of(HANDOVER_SLICES) {
+            RwLockWriteGuard::unlock_fair(self.state);
+        }
     }
 
     /// The cost of a command, in operations.
@@ -184,6 +194,10 @@ impl StateLock for ApplyGuard<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use ostler_testkit::threads::spawn_blocked;
+
     use super::*;
 
     #[test]
@@ -211,6 +225,24 @@ mod tests {
                 assert_eq!(guard.is_watched(), is_watching);
             }
         });
+    }
+
+    #[test]
+    fn a_backlog_does_not_starve_a_reader_without_a_turnstile() {
+        let state = RwLock::new(State::new());
+        for _ in 0..10 {
+            let has_read = AtomicBool::new(false);
+            std::thread::scope(|scope| {
+                let guard = ApplyGuard::new(&state, &[], None);
+                spawn_blocked(scope, || {
+                    let _reading = state.read();
+                    has_read.store(true, Ordering::Relaxed);
+                });
+                guard.end_slice(HANDOVER_SLICES);
+                let _next_slice = ApplyGuard::new(&state, &[], None);
+                assert!(has_read.load(Ordering::Relaxed));
+            });
+        }
     }
 
     #[test]

@@ -66,9 +66,9 @@ impl<T> Reader<T> {
         ReadGuard { value: self.lock.read(), _turn: turn }
     }
 
-    /// Never waits. It fails only while a writer holds the lock.
+    /// Never waits. It fails while a writer holds the lock or waits for it.
     pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
-        self.lock.try_read_recursive()
+        self.lock.try_read()
     }
 
     #[cfg(test)]

@@ -91,7 +91,7 @@ fn is_oid(text: &str) -> bool {
 fn is_der(hex: &str) -> bool {
     let digits: Option<Vec<u8>> = hex.chars().map(|c| c.to_digit(16).map(|digit| digit as u8)).collect();
     let Some(digits) = digits.filter(|digits| digits.len().is_multiple_of(2)) else { return false };
-    let bytes: Vec<u8> = digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+    let bytes: Vec<u8> = digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect();
     let [_tag, first, rest @ ..] = bytes.as_slice() else { return false };
     let (length, content) = match first {
         0..=0x7f => (usize::from(*first), rest),

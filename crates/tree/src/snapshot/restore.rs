@@ -125,7 +125,7 @@ impl Restorer {
             return Err(RestoreError::NoMemory);
         }
         while !self.partial.is_empty() {
-            let missing = record_length(&self.partial).map_or(4, |length| length) - self.partial.len();
+            let missing = record_length(&self.partial).unwrap_or(4) - self.partial.len();
             let (more, rest) = bytes.split_at(missing.min(bytes.len()));
             self.partial.extend_from_slice(more);
             bytes = rest;

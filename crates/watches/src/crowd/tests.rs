@@ -96,7 +96,7 @@ impl Model {
             let own: BTreeMap<_, _> = own.map(|(&(_, number), &modes)| (path(number), modes)).collect();
             assert_eq!(table.paths_of(id), own.len());
             let data_paths = own.values().filter(|modes| modes.is_data()).count();
-            assert_eq!(data_watchers.get(&id), Some(&data_paths).filter(|_| data_paths > 0));
+            assert_eq!(data_watchers.get(&id), (data_paths > 0).then_some(&data_paths));
             assert_eq!(table.watches_of(id).collect::<BTreeMap<_, _>>(), own);
         }
         if table.is_swept() {

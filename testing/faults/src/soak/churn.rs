@@ -43,7 +43,7 @@ pub async fn run(endpoints: &[(&'static str, SocketAddr)], per_second: u32, seed
     let (mut rng, mut ticks) =
         (fastrand::Rng::with_seed(seed), interval(Duration::from_secs(1) / per_second));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    for number in 0.. {
+    for number in 0..u64::MAX {
         ticks.tick().await;
         let mut state = shared.lock();
         if state.is_active && state.busy < MAX_BUSY {

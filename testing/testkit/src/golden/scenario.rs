@@ -192,8 +192,8 @@ fn unhex(digits: &str) -> Result<Vec<u8>, String> {
     if digits.is_empty() || !digits.len().is_multiple_of(2) {
         return Err(format!("not whole bytes: {digits:?}"));
     }
-    let pair = |pair: &[u8]| Ok((nibble(pair[0])? * 16 + nibble(pair[1])?) as u8);
-    digits.as_bytes().chunks_exact(2).map(pair).collect()
+    let pair = |&[high, low]: &[u8; 2]| Ok((nibble(high)? * 16 + nibble(low)?) as u8);
+    digits.as_bytes().as_chunks().0.iter().map(pair).collect()
 }
 
 /// A line that is not in the format of scenario files.

@@ -282,7 +282,7 @@ fn of_path<'f>(counters: &'f mut PathTable, path: &CompactString) -> Option<&'f 
     if counters.len() >= MAX_PATHS {
         return counters.get_mut(path);
     }
-    Some(counters.entry_ref(path.as_str()).or_default())
+    Some(counters.entry_ref(path).or_default())
 }
 
 /// The paths of a request; none if it cannot be decoded.

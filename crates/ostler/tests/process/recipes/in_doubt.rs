@@ -23,7 +23,7 @@ fn cutter(server: SocketAddr, cuts: Arc<AtomicUsize>) -> Relay {
             }
             let is_cut = direction == Direction::ToClient
                 && *create_xid == Some(field(4))
-                && cuts.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |cuts| cuts.checked_sub(1)).is_ok();
+                && cuts.try_update(Ordering::SeqCst, Ordering::SeqCst, |cuts| cuts.checked_sub(1)).is_ok();
             if is_cut { Action::CutAfter(0) } else { Action::Forward }
         }
     })

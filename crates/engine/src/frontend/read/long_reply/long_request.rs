@@ -56,7 +56,7 @@ impl ReadMemory {
 
     fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let add = |reserved: usize| Some(reserved + bytes).filter(|&sum| sum <= self.request_limit);
-        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.reserved.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Reservation { memory: self.clone(), bytes })
     }
 }

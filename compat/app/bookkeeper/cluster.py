@@ -13,7 +13,7 @@ import toolchain
 from java_application import JavaApplication, ended
 from waiting import wait_for
 
-SUMMARY = "BookKeeper 4.17.2: ledgers on three bookies"
+SUMMARY = "BookKeeper 4.18.2: ledgers on three bookies"
 RETURNS_TO_SESSIONS = True
 
 BOOKIES = 3

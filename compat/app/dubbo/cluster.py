@@ -13,7 +13,7 @@ import servers
 from java_application import JavaApplication, ended
 from waiting import wait_for
 
-SUMMARY = "Dubbo 3.3.6: two providers that keep registering services, and a consumer"
+SUMMARY = "Dubbo 3.3.8: two providers that keep registering services, and a consumer"
 RETURNS_TO_SESSIONS = True
 
 PROVIDERS = 2

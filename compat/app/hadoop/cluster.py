@@ -9,7 +9,7 @@ from pathlib import Path
 from java_application import JavaApplication, ended
 from waiting import wait_for
 
-SUMMARY = "Hadoop 3.4.1: three candidates with ActiveStandbyElector"
+SUMMARY = "Hadoop 3.5.0: three candidates with ActiveStandbyElector"
 RETURNS_TO_SESSIONS = True
 # An elector gives up after four connection losses in a row. A leader election of ZooKeeper can cause that many.
 ZERO_ON_OSTLER = ["fatal connection losses", "failovers without a resignation"]

@@ -9,7 +9,7 @@ import servers
 import toolchain
 from java_application import JavaApplication, ended
 
-SUMMARY = "Kafka 3.9.1 in ZooKeeper mode: a topic on three brokers, acks=all"
+SUMMARY = "Kafka 3.9.2 in ZooKeeper mode: a topic on three brokers, acks=all"
 # Whether its client re-attaches its session on another server.
 RETURNS_TO_SESSIONS = True
 

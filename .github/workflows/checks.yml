@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests create namespaces and mount file systems.
       options: --privileged
     steps:
@@ -26,4 +26,5 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
+      - uses: ./.github/actions/tools
       - run: .ci/run

@@ -71,7 +71,7 @@ def observe(contender: Contender, clients: flooding.Clients, wait: Callable[[], 
     clients.renew()
     before = sample()
     replies = (wait() or 0) + clients.renew()
-    seconds, cpu, woken, others = (now - then for now, then in zip(sample(), before))
+    seconds, cpu, woken, others = (now - then for now, then in zip(sample(), before, strict=False))
     if clients.failures() or not replies:
         raise toolchain.SetupError(clients.failures() or "no request was answered")
     machine = {"cores": os.cpu_count(), "other_cores": others / seconds}

@@ -73,7 +73,7 @@ class Server(servers.Server):
 def members(directory: Path, count: int) -> list[Server]:
     """One server, or several that replicate each other."""
     ports = servers.free_ports(2 * count)
-    return [Server(directory, number, list(zip(ports[:count], ports[count:]))) for number in range(count)]
+    return [Server(directory, number, list(zip(ports[:count], ports[count:], strict=False))) for number in range(count)]
 
 
 def report(arguments: tuple[object, ...], address: str, pids: list[int]) -> dict[str, Any]:
@@ -86,7 +86,7 @@ def report(arguments: tuple[object, ...], address: str, pids: list[int]) -> dict
         program.hear()
         after = seconds(pids, program.process.pid)
         figures = json.loads(program.hear())
-    elapsed, by_servers, by_load, by_all = (now - then for now, then in zip(after, before))
+    elapsed, by_servers, by_load, by_all = (now - then for now, then in zip(after, before, strict=False))
     operations = figures["operations_per_second"] * elapsed
     cores = os.cpu_count() or 1
     return {

@@ -38,7 +38,7 @@ class ThrottledError(toolchain.SetupError):
 
 def _generator() -> Path:
     def build(directory: Path) -> None:
-        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", SOURCE, "-o", directory / "replay", "-lm"])
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu23", "-O2", "-Wall", SOURCE, "-o", directory / "replay", "-lm"])
 
     return Path(toolchain.once(WORK / "generator", SOURCE.read_text(), build)) / "replay"
 
@@ -80,7 +80,7 @@ def largest_command_ms(flood: floods.Flood, kind: str, port: int) -> float:
     with Clients() as clients:
         clients.watch(root, port, "127.0.0.1", flood.watchers)
         passes = [call(port, list(dict.fromkeys(script.repeated))) for _ in range(3)]
-    handshake, *requests = (statistics.median(times) for times in zip(*passes))
+    handshake, *requests = (statistics.median(times) for times in zip(*passes, strict=False))
     return float(max(requests, default=handshake))
 
 
@@ -137,12 +137,12 @@ class Clients(contextlib.ExitStack):
         ports, watched = (ports[:1], ports[-1:]) if flood.is_split else (ports, ports)
         # All watchers watch the same znode.
         scripts = [flood.script(top if flood.watchers else new_znode(port, top), kind) for port in ports]
-        for port, script in zip(ports, scripts):
+        for port, script in zip(ports, scripts, strict=False):
             call(port, script.set_up)
         for port in watched:
             self.watch(top, port, source, flood.watchers // len(watched))
         started = []
-        for index, (port, script) in enumerate(zip(ports, scripts)):
+        for index, (port, script) in enumerate(zip(ports, scripts, strict=False)):
             connections = max(1, (flood.connections + index) // len(ports))
             started.append(self.start(flood.mode, script.repeated, source, port, connections, flood.outstanding))
             started[-1].requests_per_unit = len(script.repeated) if flood.counts_passes else 1

@@ -112,7 +112,7 @@ def run(directory: Path, has_zone: bool) -> list[Stage]:
     """Runs three servers, and a proxy with sessions that never reconnect."""
     with contextlib.ExitStack() as stack:
         rig = stack.enter_context(contextlib.closing(Rig("ostler", len(ZONES), directory)))
-        for server, zone in zip(rig.servers, ZONES):
+        for server, zone in zip(rig.servers, ZONES, strict=False):
             server.config_file.write_text(f"{server.config_file.read_text()}ostler.availabilityZone={zone}\n")
         rig.start()
         addresses = [rig.servers[0].address, *(stack.enter_context(_distant(server.port)) for server in rig.servers[1:])]

@@ -188,7 +188,7 @@ def burst(reads: dict[int, list[bool]]) -> int:
     """The `burst` that makes sessions change between reading and writing as often as these did."""
     every = [is_read for session in reads.values() for is_read in session]
     share = statistics.mean(every)
-    changes = sum(a != b for session in reads.values() for a, b in zip(session, session[1:]))
+    changes = sum(a != b for session in reads.values() for a, b in itertools.pairwise(session))
     return max(1, min(MAX_BURST, round(2 * share * (1 - share) * len(every) / max(changes, 1))))
 
 

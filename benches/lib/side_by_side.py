@@ -139,7 +139,7 @@ class Host:
         self._add_delays(peer_ports)
         pids = []
         options: list[object] = []
-        for name, peer in zip(("second", "third"), map(address, peer_ports)):
+        for name, peer in zip(("second", "third"), map(address, peer_ports), strict=False):
             pids.append(launch(self.stack, *self.prefix, program("second"), peer, "--file", self.directory / name))
             options += [f"--{name}", peer]
         if self.setup.children:
@@ -183,7 +183,7 @@ def contenders(setup: Setup, before: Path | None, *, zookeeper: bool) -> Iterato
 def ratio(measured: Measured, row: Row, figure: Figure, other: str) -> str:
     """Ostler's figure as a multiple of the other's: the median of the rounds, since loads in the same round meet the same noise."""
     ours, theirs = ([tables.value(report, figure.path) for report in measured.get((row, name), [])] for name in (OURS, other))
-    ratios = [own / base for own, base in zip(ours, theirs) if own is not None and base]
+    ratios = [own / base for own, base in zip(ours, theirs, strict=False) if own is not None and base]
     if not ratios:
         return ""
     middle = f"{statistics.median(ratios):.2f}"

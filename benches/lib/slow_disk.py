@@ -18,7 +18,7 @@ def library(source: Path = SOURCE) -> Path:
     name = f"{source.stem}.so"
 
     def build(directory: Path) -> None:
-        toolchain.run([toolchain.tool("gcc"), "-std=gnu11", "-O2", "-Wall", "-shared", "-fPIC", source, "-o", directory / name])
+        toolchain.run([toolchain.tool("gcc"), "-std=gnu23", "-O2", "-Wall", "-shared", "-fPIC", source, "-o", directory / name])
 
     return Path(toolchain.once(toolchain.WORK / source.stem.replace("_", "-"), source.read_text(), build)) / name
 

@@ -58,7 +58,7 @@ def build(name: str) -> list[str]:
         compiler = toolchain.tool("gcc")
         if not toolchain.has_debian_package("libzookeeper-mt-dev"):
             toolchain.apt_get("libzookeeper-mt-dev", "libc6-dev")
-        flags = ["-std=gnu11", "-O2", "-Wall", "-Wextra", "-DTHREADED"]
+        flags = ["-std=gnu23", "-O2", "-Wall", "-Wextra", "-DTHREADED"]
         toolchain.run([compiler, *flags, SOURCE / "rounds.c", "-o", WORK / "rounds", "-lzookeeper_mt", "-lpthread"])
         return [str(WORK / "rounds")]
     if name == "curator":

@@ -72,7 +72,7 @@ def main() -> None:
         results = list(pool.map(insert, range(THREADS), connections))
     rows = (map(int, line.split()) for line in str(connections[0].query("select k, _version from d.m", "TSV")).splitlines())
     applied = collections.Counter({key: version + 1 for key, version in rows})
-    sent, acknowledged = (sum(counts, collections.Counter[int]()) for counts in zip(*results))
+    sent, acknowledged = (sum(counts, collections.Counter[int]()) for counts in zip(*results, strict=False))
     say(f"writes: {sum(acknowledged.values())}")
     say(f"twice: {sum((applied - sent).values())}")
     say(f"wrong: {sum((acknowledged - applied).values())}")

@@ -87,7 +87,7 @@ def main() -> None:
         writes = [outcome(request) for request in writes]
         synchronize(other)
         found = read_versions(watching, paths)
-        for path, read, written, before, after in zip(paths, reads, writes, versions, found):
+        for path, read, written, before, after in zip(paths, reads, writes, versions, found, strict=False):
             applied, fired = after - before, events.pop(path, 0)
             is_due = read is not None and applied > 0
             counts["writes"] += written is not None

@@ -73,7 +73,7 @@ class Client:
         self.process.wait(30)
         self.threads[1].join()
         values = [value for _, value in self.seen]
-        gaps = [later - earlier for (earlier, _), (later, _) in zip(self.seen, self.seen[1:])]
+        gaps = [later - earlier for (earlier, _), (later, _) in zip(self.seen, self.seen[1:], strict=False)]
         if not any('"/here"' in line and '"me"' in line for line in self.others):
             raise RuntimeError(f"the session was lost: {self.others[-5:]}")
         if values != sorted(values) or values[-1] != self.beats:

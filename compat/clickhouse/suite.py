@@ -10,7 +10,7 @@ import toolchain
 if TYPE_CHECKING:
     from suites import Kit
 
-SUMMARY = "ClickHouse 26.11 with tables that live in ZooKeeper, and every form of its handshake"
+SUMMARY = "ClickHouse 26.12 with tables that live in ZooKeeper, and every form of its handshake"
 SERVER_SETTINGS = {"ostler.detectClickHouseRestarts": "true"}
 
 

@@ -14,9 +14,8 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Callable, Optional
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
@@ -58,7 +57,7 @@ def jaas_file(section: str, keys: object, principal: str) -> Path:
 
 
 @contextlib.contextmanager
-def serving(settings: Optional[dict[str, str]] = None, keys: Path = SERVER_KEYS, krb5_config: Path = KRB5_CONFIG) -> Iterator[Server]:
+def serving(settings: dict[str, str] | None = None, keys: Path = SERVER_KEYS, krb5_config: Path = KRB5_CONFIG) -> Iterator[Server]:
     """A server that is zookeeper/localhost."""
     jaas = jaas_file("Server", keys, "zookeeper/localhost@OSTLER.TEST")
     more = {

@@ -5,7 +5,6 @@ It shows its ticket LATE_S seconds after it got it. The commands are those of zk
 
 import sys
 import time
-from typing import Optional
 
 from kazoo.client import KazooClient  # type: ignore[import-not-found]
 from kazoo.security import make_acl  # type: ignore[import-not-found]
@@ -19,7 +18,7 @@ class Late(GSSAPIMechanism):  # type: ignore[misc]
 
     delay_s = 0.0
 
-    def process(self, challenge: Optional[bytes] = None) -> bytes:
+    def process(self, challenge: bytes | None = None) -> bytes:
         """The next token, of which the first has the ticket."""
         token: bytes = super().process(challenge)
         if challenge is None:

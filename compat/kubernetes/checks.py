@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -86,7 +86,7 @@ def expect_value(value: str, replicas: int = 3) -> None:
 def back_up(value: str) -> str:
     """Writes /value and overwrites it. Returns a time between the two writes, once the bucket has both."""
     shell(0, "set", "/value", value)
-    moment = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
+    moment = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
     shell(0, "set", "/value", f"after-{value}")
     show = in_pod(0, "ostler", "snapshot", "show", "s3://bucket/prefix", "/value")
     until("the backup of the last write", lambda: f"after-{value}" in attempt(*show).stdout)

@@ -200,7 +200,7 @@ def build_c_client(sources, program):
     compiler = tool("gcc")
     if not has_debian_package("libzookeeper-mt-dev"):
         apt_get("libzookeeper-mt-dev", "libc6-dev")
-    flags = ["-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-DTHREADED"]
+    flags = ["-std=gnu23", "-O1", "-g", "-Wall", "-Wextra", "-DTHREADED"]
     # Another suite may be starting the program.
     with exclusive(Path(program)):
         run([compiler, *flags, *sources, "-o", f"{program}.new", "-lzookeeper_mt", "-lpthread"])

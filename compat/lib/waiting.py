@@ -10,7 +10,7 @@ T = TypeVar("T")
 LIMIT_S = 90
 
 
-def wait_for(what: str, condition: Callable[[], T | None], limit_s: float = LIMIT_S, poll_s: float = 0.1) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None], limit_s: float = LIMIT_S, poll_s: float = 0.1) -> T:
     """The first true value of `condition`."""
     deadline = time.monotonic() + limit_s
     while not (value := condition()):

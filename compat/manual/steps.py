@@ -128,7 +128,7 @@ class Operator:
     def add_zones(self) -> None:
         setting = self.blocks("zones", "Three zones")[1].text()
         zones = ["zone-a", "zone-b", "zone-c"]
-        for host, zone in zip(self.servers, zones):
+        for host, zone in zip(self.servers, zones, strict=False):
             host.configure(fill(setting, {"zone-a": zone}))
         self.rolling_restart()
         self.first.wait_for(" && ".join(f"ostler leader | grep {zone}" for zone in zones))

@@ -97,7 +97,7 @@ class Terminal:
         """Enters the commands of a transcript, and waits for the output that follows each."""
         before, *parts = PAGE_PROMPT.split(block.text())
         assert not before, f"{block.place}: output without a command"
-        for command, output in zip(parts[::2], parts[1::2]):
+        for command, output in zip(parts[::2], parts[1::2], strict=False):
             deadline = time.monotonic() + PATIENCE_S
             self.enter(command)
             while command in REPEATABLE and self.missing(output) and time.monotonic() < deadline:

@@ -239,5 +239,5 @@ def set_guard(deployment: Deployment, host: Host, guarded: bool) -> None:
 
 def race(deployment: Deployment, *verbs: str) -> list[bool]:
     """Runs commands on different hosts at once. Returns whether each succeeded."""
-    commands = [Command(host, verb) for host, verb in zip(deployment.hosts, verbs)]
+    commands = [Command(host, verb) for host, verb in zip(deployment.hosts, verbs, strict=False)]
     return [command.wait() for command in commands]

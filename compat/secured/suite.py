@@ -8,8 +8,9 @@ clients and between servers, and logins by SASL DIGEST-MD5 from a JAAS file.
 import shutil
 import subprocess
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 import outcomes
 import servers

@@ -29,7 +29,7 @@ def write(output: Path, layers: list[Files], settings: dict[str, Any], architect
 
     archives = [layer.tar() for layer in layers]
     described = [blob(gzip.compress(content, 9, mtime=0), "layer.v1.tar+gzip") for content in archives]
-    time = datetime.datetime.fromtimestamp(created, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+    time = datetime.datetime.fromtimestamp(created, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     config = {
         "architecture": architecture,
         "os": "linux",

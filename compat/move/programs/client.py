@@ -1,7 +1,8 @@
 """`client.py SERVERS TIMEOUT_MS` executes the commands that stock_clients.py describes."""
 
 import sys
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from kazoo.client import KazooClient  # type: ignore[import-not-found]
 from kazoo.exceptions import KazooException  # type: ignore[import-not-found]

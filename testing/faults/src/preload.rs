@@ -30,7 +30,7 @@ impl Library {
         let library = Library { dir };
         let mut compiler = Command::new("cc");
         compiler
-            .args(["-std=gnu11", "-shared", "-fPIC", "-O1", "-o"])
+            .args(["-std=gnu23", "-shared", "-fPIC", "-O1", "-o"])
             .arg(library.file())
             .arg(source)
             .arg("-ldl");

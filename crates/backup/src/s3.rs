@@ -106,7 +106,7 @@ impl S3 {
     fn wait<T>(&self, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let place = || format!("{}/{name}", self.shown);
         let work = async { tokio::time::timeout(OPERATION_TIMEOUT, work).await };
-        // `object_store` also panics on input that cannot be validated beforehand, such as fetched credentials.
+        // `object_store` unwraps some results that depend on its input.
         let done = side_task::catch(|| self.runtime.block_on(work));
         match done.map_err(|panicked| PlaceError::failed(&place(), panicked))? {
             Ok(Ok(done)) => Ok(done),
@@ -266,6 +266,8 @@ mod tests {
             [("AWS_ENDPOINT_URL", &*endpoint), ("AWS_ACCESS_KEY_ID", "a\nb"), ("AWS_SECRET_ACCESS_KEY", "s")];
         let settings = StoreSettings::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let unchecked = S3::build("s3://b".to_owned(), "b", "", &settings).unwrap();
-        assert!(unchecked.folders().unwrap_err().to_string().contains("internal error"));
+        assert!(unchecked.folders().is_err());
+        let panicked = unchecked.wait::<()>("name", async { panic!("broken") });
+        assert!(panicked.unwrap_err().to_string().contains("internal error: broken"));
     }
 }

@@ -141,12 +141,12 @@ mod tests {
     #[test]
     fn only_the_first_panic_of_a_side_task_is_logged_with_its_backtrace() {
         #[inline(never)]
-        fn culprit() {
-            panic!("broken");
+        fn culprit(cause: &str) {
+            panic!("{cause}");
         }
         let status = in_child(|| {
             let log = crate::testing::Log::start();
-            (0..2).for_each(|_| drop(catch(culprit)));
+            (0..2).for_each(|_| drop(catch(|| culprit("broken"))));
             assert_eq!((log.count("cause=\"broken\""), log.count("culprit")), (2, 1));
         });
         assert_eq!(status.code(), Some(SURVIVED));

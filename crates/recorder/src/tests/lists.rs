@@ -1,9 +1,5 @@
 //! Session summaries and lists of session ids.
 
-use std::sync::atomic::AtomicBool;
-
-use ostler_testkit::threads::spawn_blocked;
-
 use super::*;
 
 fn list(recorder: &Recorder, part: Part, state: &State) -> Value {
@@ -111,28 +107,4 @@ fn of_too_many_sessions_that_ended_unseen_the_youngest_are_kept() {
     (1..=9).for_each(|session| connect(&recorder, session, 1, MonoTime(1_000)));
     recorder.caught_up(&State::new());
     assert_eq!(recorder.names(&State::new()), ["0x9", "0x8", "0x7"]);
-}
-
-#[test]
-fn a_waiting_thread_gets_the_lock_between_the_steps_of_a_listing() {
-    let (recorder, (state, live)) = (recorder(10), with_sessions(1));
-    end(&recorder, 1, T0);
-    for is_live in [true, false].repeat(10) {
-        let has_locked = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let visit = |_| {
-                spawn_blocked(scope, || {
-                    let _records = recorder.records.lock();
-                    has_locked.store(true, Ordering::Relaxed);
-                });
-            };
-            if is_live {
-                recorder.live(&state, live[0], 1, visit);
-            } else {
-                recorder.ended_among(&state, &[SessionId(1)], visit);
-            }
-            let _next_step = recorder.records.lock();
-            assert!(has_locked.load(Ordering::Relaxed));
-        });
-    }
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 import struct
 import subprocess
@@ -22,21 +23,21 @@ SESSION_MS = 60_000
 # Less than that, so that no lock is free because a session has expired.
 LIMIT_S = SESSION_MS / 1000 - 10
 START_LIMIT_S = 120
-NO_UUID = b"00000000-0000-0000-0000-000000000000"
+SESSION_ZNODE = re.compile(rb"/sessions/zookeeper/([-0-9a-f]{36})")
 UUID = b"5b1c6cf6-5d0c-4d5a-9a3e-c0ffee000001"
 
 
 class Relay:
     """Stands between ClickHouse and a server, and gives ClickHouse a UUID.
 
-    A ClickHouse server has one in its data directory. The Python package is no server, and has the UUID 0.
+    A ClickHouse server has one in its data directory. The Python package has another one in each process of this test.
     """
 
     def __init__(self, server: str, uuid: bytes, *, holds: bool) -> None:
         """With `holds` nothing more is passed on once ClickHouse has asked for the lock."""
         host, port = server.rsplit(":", 1)
         self.server = (host, int(port))
-        self.uuid = uuid
+        self.uuid = self.own_uuid = uuid
         self.holds = holds
         self.is_holding = False
         # The server has answered that the lock is there.
@@ -60,12 +61,14 @@ class Relay:
         if self.is_holding:
             return b""
         self.is_holding = self.holds and LOCK in frame
-        return frame.replace(NO_UUID, self.uuid)
+        if found := SESSION_ZNODE.search(frame):
+            self.own_uuid = found[1]
+        return frame.replace(self.own_uuid, self.uuid)
 
     def _answer(self, frame: bytes) -> bytes:
         if self.is_holding and LOCK in frame:
             self.locked.set()
-        return frame.replace(self.uuid, NO_UUID)
+        return frame.replace(self.uuid, self.own_uuid)
 
     def _forward(self, forward: Callable[[bytes], bytes], source: socket.socket, sink: socket.socket) -> None:
         frames = source.makefile("rb")

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import functools
+import json
+import re
+import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -80,8 +83,20 @@ def c(program: str) -> list[str]:
     return [str(WORK / f"c-{program}")]
 
 
+def copy_zookeeper_crate(directory: Path) -> None:
+    """The crate no longer compiles as published. The copy names the type of two results, which Rust used to infer as `()`."""
+    command = [toolchain.tool("cargo"), "metadata", "--locked", "--quiet", "--format-version", "1"]
+    packages = json.loads(toolchain.run(command, cwd=PROGRAMS / "rust"))["packages"]
+    [manifest] = (package["manifest_path"] for package in packages if package["name"] == "zookeeper")
+    shutil.copytree(Path(manifest).parent, directory, dirs_exist_ok=True)
+    source = directory / "src" / "zookeeper.rs"
+    source.write_text(re.sub(r"try!\(self\.request\(OpCode::(AddWatch|RemoveWatches),", r"let () = \g<0>", source.read_text()))
+
+
 def rust(crate: str) -> list[str]:
-    toolchain.run([toolchain.tool("cargo"), "build", "--locked", "--quiet", "--target-dir", WORK / "rust"], cwd=PROGRAMS / "rust")
+    copy = toolchain.once(WORK / "zookeeper-crate", (PROGRAMS / "rust" / "Cargo.lock").read_text(), copy_zookeeper_crate)
+    options = ["--locked", "--quiet", "--target-dir", WORK / "rust", "--config", f"paths = [{json.dumps(str(copy))}]"]
+    toolchain.run([toolchain.tool("cargo"), "build", *options], cwd=PROGRAMS / "rust")
     return [str(WORK / "rust" / "debug" / crate)]
 
 
@@ -89,7 +104,7 @@ LIBRARIES = {
     "curator-5.9-latch": Library(partial(with_jars_of_move, CURRENT, "CuratorContender", "latch"), "rival-latch-"),
     "curator-5.9-mutex": Library(partial(with_jars_of_move, CURRENT, "CuratorContender", "mutex")),
     "curator-4.2-latch": Library(partial(with_jars_of_move, OLD, "CuratorContender", "latch"), "rival-latch-"),
-    "hadoop-3.4-elector": Library(hadoop, "ActiveStandbyElectorLock"),
+    "hadoop-3.5-elector": Library(hadoop, "ActiveStandbyElectorLock"),
     "java-3.4": Library(partial(with_jars_of_move, OLD, "PlainContender")),
     "java-3.6": Library(partial(plain_java, "3.6.4")),
     **{

@@ -40,6 +40,8 @@ def shell(kit, address, *command):
     return [
         toolchain.tool("java"),
         *("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
+        # Netty would make the JVM print a warning among the answers.
+        "--sun-misc-unsafe-memory-access=allow",
         *("-Dcompat.log.level=OFF", "-Dfile.encoding=UTF-8", "-Duser.language=en", "-Duser.timezone=UTC"),
         *("-cp", toolchain.zookeeper_classpath()),
         *("org.apache.zookeeper.ZooKeeperMain", "-server", address, *command),

@@ -28,7 +28,7 @@ impl Library {
         let source = dir.path().join("preload.c");
         fs::write(&source, include_str!("preload.c")).map_err(convert_error)?;
         let library = Library { dir };
-        let mut compiler = Command::new("cc");
+        let mut compiler = Command::new("gcc");
         compiler
             .args(["-std=gnu23", "-shared", "-fPIC", "-O1", "-o"])
             .arg(library.file())
@@ -36,8 +36,8 @@ impl Library {
             .arg("-ldl");
         match compiler.output() {
             Ok(output) if output.status.success() => {}
-            Ok(output) => return Err(format!("cc: {}", String::from_utf8_lossy(&output.stderr).trim())),
-            Err(error) => return Err(format!("cc: {error}")),
+            Ok(output) => return Err(format!("gcc: {}", String::from_utf8_lossy(&output.stderr).trim())),
+            Err(error) => return Err(format!("gcc: {error}")),
         }
         let control = library.control("probe").map_err(|failure| failure.to_string())?;
         let mut probe = Command::new(binary);

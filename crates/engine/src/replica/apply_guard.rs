@@ -194,10 +194,6 @@ impl StateLock for ApplyGuard<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    use ostler_testkit::threads::spawn_blocked;
-
     use super::*;
 
     #[test]
@@ -225,24 +221,6 @@ mod tests {
                 assert_eq!(guard.is_watched(), is_watching);
             }
         });
-    }
-
-    #[test]
-    fn a_backlog_does_not_starve_a_reader_without_a_turnstile() {
-        let state = RwLock::new(State::new());
-        for _ in 0..10 {
-            let has_read = AtomicBool::new(false);
-            std::thread::scope(|scope| {
-                let guard = ApplyGuard::new(&state, &[], None);
-                spawn_blocked(scope, || {
-                    let _reading = state.read();
-                    has_read.store(true, Ordering::Relaxed);
-                });
-                guard.end_slice(HANDOVER_SLICES);
-                let _next_slice = ApplyGuard::new(&state, &[], None);
-                assert!(has_read.load(Ordering::Relaxed));
-            });
-        }
     }
 
     #[test]

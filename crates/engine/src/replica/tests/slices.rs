@@ -1,5 +1,6 @@
 //! Apply yields to readers and other work within an entry (invariants 7a and 9).
 
+use ostler_testkit::threads::spawn_blocked;
 use ostler_wire::multi::WriteOp;
 
 use super::*;
@@ -133,4 +134,26 @@ fn a_snapshot_replaces_a_suspended_command() {
     world.replica.install(State::with_index_seed(7));
     assert_eq!(world.replied(), [["replaced", "settled"]]);
     assert!(!world.replica.cursor().is_within_command());
+}
+
+#[test]
+fn a_backlog_does_not_starve_a_reader_without_a_turnstile() {
+    let commands = sessions_of(Slot(1), 4 * SLICE as u64);
+    for commands_per_entry in [SLICE, commands.len()].repeat(5) {
+        let mut world = World::new();
+        let entries = Vec::from_iter(commands.chunks(commands_per_entry).map(|part| world.entry(part)));
+        let (state, mut seen) = (world.replica.state.clone(), usize::MAX);
+        std::thread::scope(|scope| {
+            let _delays_the_backlog = state.read();
+            spawn_blocked(scope, || {
+                // The first slice ends with a handover. After an ordinary unlock, the reader could be awake but not yet running.
+                let budget = &mut ApplyBudget { slices: 1_001, ..ApplyBudget::unlimited() };
+                for (entry, index) in entries.iter().zip(1..) {
+                    assert!(world.replica.apply(&log_entry(index, entry), budget, None, None, NOW).unwrap());
+                }
+            });
+            spawn_blocked(scope, || seen = state.read().sessions().len());
+        });
+        assert_eq!(seen, SLICE - 1, "the boot and the sessions of one slice");
+    }
 }

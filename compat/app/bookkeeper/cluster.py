@@ -33,6 +33,8 @@ SETTINGS = {
     "diskUsageThreshold": 0.999,
     "diskUsageWarnThreshold": 0.999,
 }
+# A bookie would derive an invalid id from the interface's IPv6 address.
+IPV4_ONLY = "-Djava.net.preferIPv4Stack=true"
 
 BOOKKEEPER = JavaApplication("bookkeeper")
 prepare = BOOKKEEPER.prepare
@@ -59,12 +61,12 @@ class Bookie:
     def start(self, stack: ExitStack) -> subprocess.Popen[bytes]:
         """Returns once the bookie has registered or given up."""
         earlier_starts = self._starts()
-        process = BOOKKEEPER.start(stack, self.log, "org.apache.bookkeeper.server.Main", "--conf", self.configuration)
+        process = BOOKKEEPER.start(stack, self.log, IPV4_ONLY, "org.apache.bookkeeper.server.Main", "--conf", self.configuration)
         wait_for(f"the bookie to start; see {self.log}", lambda: self._starts() > earlier_starts or process.poll() is not None)
         return process
 
     def _starts(self) -> int:
-        return self.log.read_text().count("Started component bookie-server") if self.log.exists() else 0
+        return self.log.read_text().count("ComponentStarter Started component") if self.log.exists() else 0
 
 
 class Cluster:

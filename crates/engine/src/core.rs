@@ -7,7 +7,7 @@
 //! | job | parts |
 //! |---|---|
 //! | other servers | `peers`, `announcements`, `agreement`, `shortage`, `capacities`, `disk_space` |
-//! | elections | `role`, `failover`, `placement` |
+//! | elections | `role`, `failover`, `backoff`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `findings` |
 //! | members | `reconfiguration`, `pending_change`, `edited_lines`, `expansion`, `relocation`, `feature_level` |
@@ -15,6 +15,7 @@
 
 mod agreement;
 mod announcements;
+mod backoff;
 mod capacities;
 mod clock;
 mod committed;
@@ -69,6 +70,7 @@ use crate::shared::ensemble_view::Capacity;
 use crate::stalls::StallDetector;
 use crate::{BetweenSteps, Lease};
 use agreement::Agreement;
+use backoff::Backoff;
 use capacities::Capacities;
 use clock::LogClock;
 use committed::CommittedEntries;
@@ -134,6 +136,7 @@ pub struct Core {
 
     role: Role,
     campaigns: Campaigns,
+    backoff: Backoff,
     placement: Placement,
 
     forwarder: Forwarder,
@@ -184,6 +187,7 @@ impl Core {
             disk_space: DiskSpace::default(),
             role: Role::new(own, replicator.term()),
             campaigns: Campaigns::default(),
+            backoff: Backoff::default(),
             placement: Placement::default(),
             forwarder: Forwarder::default(),
             proposer: Proposer::default(),
@@ -231,10 +235,10 @@ impl Core {
     pub fn tick(&mut self, now: MonoTime) {
         self.measure_state();
         self.replicator.tick();
-        let limits =
-            || failover::backoff_limits(&self.replica.state().read(), &self.lease, &self.settings.expiry);
-        if let Some(timeouts) = self.replicator.update_backoff(limits) {
-            self.effects.notice(CoreNotice::ElectionBackoff(self.lease.shortest() * timeouts));
+        if let Some(wait) =
+            self.backoff.tick(&mut self.replicator, &self.replica, &self.lease, &self.settings.expiry)
+        {
+            self.effects.notice(CoreNotice::ElectionBackoff(wait));
         }
         self.lease.set_election_tick(self.replicator.election_tick());
         self.backlog_pressure.observe(proposer::is_held_by_own_disk(&self.replicator));

@@ -55,4 +55,14 @@ impl Replicator {
         backoff.duration = limits.duration * unit;
         (backoff.wait > usual).then_some(backoff.wait / unit)
     }
+
+    /// Whether a backoff is in effect.
+    pub fn is_backing_off(&self) -> bool {
+        self.backoff.wait > 0
+    }
+
+    /// Lowers [`BackoffLimits::duration`] for the current backoff.
+    pub fn shorten_backoff(&mut self, duration: u64) {
+        self.backoff.duration = self.backoff.duration.min(duration * 2 * self.settings.election_ticks as u64);
+    }
 }

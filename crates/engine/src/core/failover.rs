@@ -1,18 +1,14 @@
-//! The timing of elections: fast in a new cluster and after the leader's process has exited, and slow after repeated silences.
+//! The timing of elections: fast in a new cluster and after the leader's process has exited.
 //!
 //! The sockets of a process close when it exits, and the followers redial. If the connection is refused, they campaign in turn. A host
 //! failure is detected by the election timeout instead. Followers keep their clients connected in both cases.
 //!
 //! Invariant: a campaign starts only while no leader is known, so that none is deposed.
 
-use ostler_replication::BackoffLimits;
-use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, Term};
 
 use super::view::View;
-use crate::Lease;
-use crate::leader::expiry::ExpirySettings;
 
 /// Delay between the campaigns of successive servers when latency is low. Otherwise the delay is the shortest election
 /// timeout.
@@ -92,15 +88,6 @@ impl Campaigns {
         let is_gone = self.0.as_ref().is_some_and(|schedule| schedule.gone == Some(node));
         is_gone && term == view.replicator.term() && view.peers.link(node).is_some_and(|link| !link.is_up)
     }
-}
-
-/// Returns the limits of the election backoff. It lasts until a leader has had the time to expire any session: its timeout, a lease,
-/// the time to reconnect after an interruption, and the jitter.
-pub(super) fn backoff_limits(state: &State, lease: &Lease, expiry: &ExpirySettings) -> BackoffLimits {
-    let timeout = Millis::from(state.sessions().map(|(_, row)| row.timeout_ms).max().unwrap_or(0));
-    let duration = timeout * u64::from(200 + expiry.jitter_percent) / 100 + lease.shortest();
-    let unit = lease.shortest().get().max(1);
-    BackoffLimits { wait: lease.sync_limit().get() / unit, duration: duration.get().div_ceil(unit) }
 }
 
 fn stagger(view: &View<'_>) -> Millis {

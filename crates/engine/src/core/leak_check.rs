@@ -45,6 +45,8 @@ impl Core {
             is_removed: _,
             // One item for each round of the backlog.
             applied_zxids: _,
+            // One item for each session that was open when the backoff was extended, until it ends.
+            backoff: _,
         } = self;
         let sessions = replica.state().read().sessions().len();
         let expiring = role.tasks().map_or(sessions, |leader| leader.expiry.deadlines(MonoTime::ZERO).len());

@@ -66,6 +66,19 @@ fn each_silent_leader_doubles_the_wait_for_the_next_until_one_has_lasted() {
 }
 
 #[test]
+fn sessions_that_have_ended_or_opened_since_the_election_do_not_prolong_the_backoff() {
+    run(3, |run| {
+        let long = run.open(&run.servers(), seconds(30));
+        run.open(&run.servers(), TIMEOUT);
+        failover(run);
+        run.open(&run.servers(), seconds(30));
+        run.freeze(long, seconds(600));
+        run.time_until_expiry(long);
+        assert!(failover(run) < millis(900));
+    });
+}
+
+#[test]
 fn an_outage_that_the_leader_survives_during_a_backoff_costs_no_session() {
     run(3, |run| {
         run.open(&run.servers(), seconds(30));

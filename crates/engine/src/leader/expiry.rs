@@ -104,6 +104,8 @@ struct Liveness {
     stalled_when_heard: Millis,
     /// Set if the session's connection has ended with its server's process. Later processes cannot serve this generation.
     is_detached: bool,
+    /// Total stall time of the leader when the session was detached. `unreported_until` includes those stalls.
+    stalled_when_detached: Millis,
     /// The server that owns the session.
     server: Slot,
     /// The session's current deadline in the queue. Entries with other deadlines are stale.
@@ -275,6 +277,7 @@ impl Expiry {
                 unreported_until,
                 stalled_when_heard,
                 is_detached: false,
+                stalled_when_detached: Millis::ZERO,
                 server,
                 queued,
                 waiting_resumes,
@@ -337,8 +340,10 @@ impl Expiry {
         // The activity after the last report was lost with the process.
         for liveness in self.sessions.values_mut().filter(|it| it.server == server && !it.is_detached) {
             let lease_end = reports.last + self.leases.longest(liveness.timeout_ms);
-            liveness.unreported_until = liveness.unreported_until.max(now.min(lease_end));
+            let stalled = self.stalled - liveness.stalled_when_heard;
+            liveness.unreported_until = (liveness.unreported_until + stalled).max(now.min(lease_end));
             liveness.is_detached = true;
+            liveness.stalled_when_detached = self.stalled;
         }
     }
 
@@ -637,7 +642,7 @@ impl Expiry {
         // Before the first report, an earlier process of that server may have served the client.
         let unreported = reports.first.since(last_heard).min(lease);
         let mut at = silent_until + to_reconnect.max(unreported);
-        at = at.max(unreported_until + timeout + stalled);
+        at = at.max(unreported_until + timeout + stalled.min(self.stalled - liveness.stalled_when_detached));
         if !is_reporting && !liveness.is_detached {
             // That server may have served the client until its lease ran out. The client may be missing from the last
             // report only because it was idle just before (see the `lease` model).

@@ -161,6 +161,23 @@ fn a_server_lost_during_a_leader_stall_counts_as_lost_from_its_end() {
 }
 
 #[test]
+fn a_leader_stall_is_credited_once_to_the_session_of_a_server_that_restarts() {
+    // The stall is from 10,200 to 10,900, and the restart before or after it.
+    for (restart, end) in [(10_200, 11_900), (10_950, 11_950)] {
+        let mut expiry = expiry(OTHER);
+        expiry.numbered(OTHER, 100, MonoTime(10_000));
+        for now in (10_000..=10_200).step_by(50).chain([10_900, 10_950]).map(MonoTime) {
+            expiry.observe(now);
+            if now == MonoTime(restart) {
+                expiry.numbered(OTHER, 1 << 40, now);
+            }
+            expiry.reported(OTHER, now, now);
+        }
+        assert_eq!(run(&mut expiry, MonoTime(11_000), MonoTime(20_000), Some(OTHER)), Some(MonoTime(end)));
+    }
+}
+
+#[test]
 fn a_link_that_was_broken_counts_as_an_interruption_however_short() {
     let mut expiry = expiry(OTHER);
     assert_eq!(run(&mut expiry, MonoTime(10_000), MonoTime(10_200), Some(OTHER)), None);

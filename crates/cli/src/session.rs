@@ -256,7 +256,7 @@ async fn kill(session: SessionId, servers: &[String], access: &Access) -> Result
             }
         };
         let killed = client.delete(&record_path(session), -1).await;
-        servers::close(&client).await;
+        crate::access::close(&client).await;
         return match killed {
             Ok(()) => Ok(SessionReport {
                 json: json!({ "killed": session.to_string() }),

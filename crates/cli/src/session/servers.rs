@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use super::SessionError;
-use crate::access::{Access, MemberAddress, configured_members, remedy};
+use crate::access::{Access, MemberAddress, close, configured_members, remedy};
 use crate::auth_file::SuperUserDenial;
 
 /// Root of the servers' session records.
@@ -171,11 +171,6 @@ impl Servers {
             close(&client).await;
         }
     }
-}
-
-pub(super) async fn close(client: &Client) {
-    // If closing fails, the session expires.
-    let _ = client.close().await;
 }
 
 /// Opens a session on one server. Also returns the server's id and the members of its ensemble.

@@ -10,7 +10,7 @@ use ostler_types::member::{Role, ServerSpec};
 use serde::{Serialize, Serializer};
 use tokio::time::timeout;
 
-use crate::access::{Access, MemberAddress, configured_members, remedy};
+use crate::access::{self, Access, MemberAddress, configured_members, remedy};
 use crate::{attempt_timeout, four_letter};
 
 /// A server to query.
@@ -236,8 +236,7 @@ async fn id_from_session(access: &Access, address: &str, time_limit: Duration) -
     let options = ConnectOptions { connect_timeout: time_limit, ..ConnectOptions::default() };
     let (client, _events) = access.connect(address, &options).await.ok()?;
     let [number, ..] = client.session().id.0.to_be_bytes();
-    // If closing fails, the session expires.
-    let _ = client.close().await;
+    access::close(&client).await;
     Some(number.into())
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use super::EndpointError;
 use crate::access::ports::PortKind;
 use crate::access::server_list::{HTTP_PORT, NamedServer, Scheme};
-use crate::access::{Access, remedy, warn_if_remote};
+use crate::access::{self, Access, remedy, warn_if_remote};
 use crate::http::{self, ApiError};
 use crate::session::RECORDS;
 
@@ -69,8 +69,7 @@ impl RemotePort {
         if let Way::ClientPort(_, session) = &mut *self.way.lock().await
             && let Some(client) = session.take()
         {
-            // If closing fails, the session expires.
-            let _ = client.close().await;
+            access::close(&client).await;
         }
     }
 

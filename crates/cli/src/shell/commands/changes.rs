@@ -13,6 +13,7 @@ use ostler_types::{ErrorCode, ZnodePath};
 use ostler_wire::changes::DELETION_PREFIX;
 use serde::Serialize;
 
+use crate::access;
 use crate::deletion::{self, Answer, Identity, word};
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::output::{BAD, FAINT, GOOD, ODD, PATH, Report, Text};
@@ -162,8 +163,7 @@ async fn search(session: &Session, path: &str) -> Result<Answer> {
             }
         };
         let answer = deletion::search(&client, DELETION_PREFIX, &session.path_there(path)).await;
-        // If closing fails, the session expires.
-        let _ = client.close().await;
+        access::close(&client).await;
         problem = match answer.map_err(|error| (error.code(), error)) {
             Ok(answer) if answer.state == "failed" => {
                 return Err(Failure::Message(answer.notes.join(" ").trim_end_matches('.').to_owned()));

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use ostler_types::member::host_port;
+
 /// A dual-stack socket shows IPv4 addresses as IPv6 ones.
 pub fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
@@ -40,10 +42,6 @@ impl ListenAddress {
 
 impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.host {
-            None => write!(f, "*:{}", self.port),
-            Some(v6) if v6.contains(':') => write!(f, "[{v6}]:{}", self.port),
-            Some(host) => write!(f, "{host}:{}", self.port),
-        }
+        f.write_str(&host_port(self.host.as_deref().unwrap_or("*"), self.port))
     }
 }

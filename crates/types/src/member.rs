@@ -29,9 +29,13 @@ pub struct PeerAddress {
 impl PeerAddress {
     /// Returns `HOST:PORT` of the quorum port, with an IPv6 address in brackets.
     pub fn quorum_endpoint(&self) -> String {
-        let PeerAddress { host, quorum_port, .. } = self;
-        if host.contains(':') { format!("[{host}]:{quorum_port}") } else { format!("{host}:{quorum_port}") }
+        host_port(&self.host, self.quorum_port)
     }
+}
+
+/// Returns `HOST:PORT`, with an IPv6 address in brackets.
+pub fn host_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// The address at which a server listens for clients.

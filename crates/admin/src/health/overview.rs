@@ -12,6 +12,7 @@ use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_runtime::backups::BackupState;
 use ostler_types::Zxid;
+use ostler_types::member::host_port;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -22,7 +23,6 @@ use super::unavailability::REMOVED;
 use crate::handle::ServerHandle;
 use crate::metrics::rounded;
 use crate::peer_query::{Failure, PeerQuery, others, query_each};
-use crate::reports::host_port;
 
 const HOUR_MS: i64 = 3_600_000;
 /// The error of a member whose query timed out.

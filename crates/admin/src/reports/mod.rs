@@ -6,6 +6,5 @@ mod server;
 mod sessions;
 
 pub(crate) use connections::{ConnectionReport, Detail, NO_OPERATION, abbreviation};
-pub(crate) use server::host_port;
 pub use server::{DataSizes, ServerReport, Summary, VERSION, WatchTotals};
 pub use sessions::{ConnectionDeadline, DumpReport, SessionDeadline, Sessions};

@@ -14,6 +14,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use ostler_types::ServerId;
+use ostler_types::member::host_port;
 use ostler_types::text::mask_controls;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_wire::frame;
@@ -49,8 +50,7 @@ pub struct Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { host, port } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+        f.write_str(&host_port(&self.host, self.port))
     }
 }
 

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use ostler_config::ServerConfig;
 use ostler_runtime::stats::Mode;
-use ostler_types::member::{PeerAddress, ServerSpec};
+use ostler_types::member::{PeerAddress, ServerSpec, host_port};
 use ostler_types::{NodeId, Zxid};
 use serde::Serialize;
 
 use crate::handle::ServerHandle;
-use crate::reports::host_port;
 
 #[derive(Serialize)]
 pub(super) struct Leader {

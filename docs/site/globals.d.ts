@@ -21,7 +21,7 @@ declare const path_to_root: string;
 declare const keywords: Record<string, string>;
 
 declare const elasticlunr: {
-  Index: { load: (stored: StoredIndex) => { search: (query: string) => { ref: string; doc: Section | undefined }[] } };
+  Index: { load: (stored: StoredIndex) => { names: string[]; search: (query: string) => { ref: string; doc: Section | undefined }[] } };
   stemmer: (term: string) => string;
   stopWordFilter: (term: string) => string | undefined;
 };

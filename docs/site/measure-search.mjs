@@ -19,8 +19,7 @@ runInContext("var window = this", page);
 for (const script of ["elasticlunr.min.js", "searchindex.js"]) runInContext(readFileSync(join(site, script), "utf8"), page);
 /** @type {ReturnType<typeof elasticlunr.Index.load>} */
 const index = runInContext("elasticlunr.Index.load(search.index)", page);
-/** @type {string[]} */
-const sections = page.search.doc_urls.map((/** @type {string} */ url) => url.replace(/^docs\/|\.html/g, ""));
+const sections = index.names;
 
 /** @type {(file: string, names: string[]) => void} */
 function requireSections(file, names) {

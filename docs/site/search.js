@@ -16,11 +16,14 @@ elasticlunr.Index.load = ({ documentStore }) => {
     return stems.map((stem) => SYNONYMS.get(stem) ?? stem);
   };
 
+  // As keywords.tsv and questions.tsv write them.
+  const names = window.search.doc_urls.map((url) => url.replace(/^docs\/|\.html/g, ""));
+
   /** @type {(id: string) => string} */
-  const urlOf = (id) => window.search.doc_urls[Number(id)] ?? "";
+  const nameOf = (id) => names[Number(id)] ?? "";
 
   /** @type {(id: string) => number} */
-  const weightOf = (id) => (ANSWERS.test(urlOf(id)) ? 2 : urlOf(id).includes("/manual/") ? 1.5 : 1);
+  const weightOf = (id) => (ANSWERS.test(nameOf(id)) ? 2 : nameOf(id).startsWith("manual/") ? 1.5 : 1);
 
   const index = new MiniSearch({
     fields: ["title", "body", "breadcrumbs", "keywords"],
@@ -37,9 +40,10 @@ elasticlunr.Index.load = ({ documentStore }) => {
     },
   });
   for (const section of Object.values(documentStore.docs)) {
-    index.add({ ...section, keywords: keywords[urlOf(section.id).replace(/^docs\/|\.html/g, "")] });
+    index.add({ ...section, keywords: keywords[nameOf(section.id)] });
   }
   return {
+    names,
     search(query) {
       const results = index.search(query).map(({ id }) => ({ ref: id, doc: documentStore.docs[id] }));
       if (!IDENTIFIER.test(query)) return results;

@@ -236,7 +236,9 @@ impl<'a> Assessor<'a> {
     fn first_failure(&self, end: ConnectionEnd, heard: MonoTime, timeout_ms: u32) -> (Finding, Millis) {
         // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
         let third = Millis::from(timeout_ms) / 3;
-        let is_recent = |stall: &Stall| stall.ended + third > self.now && stall.ended + BACKLOG_MS > heard;
+        // A stall hides when the client's last input arrived. It stays the first failure until the silence after it is overdue.
+        let patience = Millis::from(timeout_ms) / 2;
+        let is_recent = |stall: &Stall| stall.ended + patience > self.now && stall.ended + BACKLOG_MS > heard;
         let stalled: Millis = self.heartbeats.stalls(self.now).filter(is_recent).map(Stall::length).sum();
         let has_lost_lease = end == ConnectionEnd::LeaseOver && stalled >= self.lease.length(timeout_ms) / 2;
         match self.finding_of(end) {
@@ -309,5 +311,25 @@ mod tests {
             assessor.assess_end(&connection, ConnectionEnd::PeerClosed),
             (Finding::Stalled, Millis(5_000))
         );
+    }
+
+    #[test]
+    fn a_stall_explains_a_close_until_the_client_is_heard_again_or_overdue() {
+        let (settings, stall) = (settings(), Millis(3_000));
+        let ended = START + stall;
+        for (heard, closed, expected) in [
+            (0, 1_000, (Finding::Stalled, stall)),
+            (0, 2_900, (Finding::Stalled, stall)),
+            (0, 3_000, (Finding::Gone, Millis::ZERO)),
+            (1_000, 2_900, (Finding::Gone, Millis::ZERO)),
+        ] {
+            let mut heartbeats = Heartbeats::new(START);
+            for elapsed in (0..=closed).step_by(100) {
+                heartbeats.begin_report(ended + Millis(elapsed));
+            }
+            let assessor = Assessor::new(&heartbeats, &settings, ended + Millis(closed));
+            let found = assessor.first_failure(ConnectionEnd::PeerClosed, ended + Millis(heard), 6_000);
+            assert_eq!(found, expected, "{heard} {closed}");
+        }
     }
 }

@@ -23,14 +23,15 @@ pub(crate) struct ElectionBackoff {
     /// The last term with a known leader, and whether that was this node.
     term: u64,
     has_led: bool,
-    /// The time in contact with the leader of that term, and the one at which the backoff ends.
+    /// The time in contact with the leader of that term.
     contact: u64,
-    duration: u64,
 }
 
 impl Replicator {
     /// Extends or ends the backoff. Call this after every tick. Returns the new wait, in longest election timeouts, if it was extended.
-    pub fn update_backoff(&mut self, limits: impl FnOnce() -> BackoffLimits) -> Option<u64> {
+    ///
+    /// `on_restart` is called when an election starts the backoff's duration anew.
+    pub fn update_backoff(&mut self, limits: BackoffLimits, on_restart: impl FnOnce()) -> Option<u64> {
         let is_silent = self.is_missed(self.leader()?);
         let is_leader = self.is_leader();
         let unit = 2 * self.settings.election_ticks as u64;
@@ -44,25 +45,19 @@ impl Replicator {
             std::mem::replace(&mut backoff.has_led, is_leader) || self.node.raft.vote != raft::INVALID_ID;
         if std::mem::replace(&mut backoff.term, term) == term {
             backoff.contact += u64::from(!is_silent);
-            if backoff.contact > backoff.duration {
+            if backoff.contact > limits.duration * unit {
                 backoff.wait = 0;
             }
             return None;
         }
         backoff.contact = 0;
-        let limits = (was_silence && took_part).then(limits)?;
+        (was_silence && took_part).then(on_restart)?;
         backoff.wait = (2 * backoff.wait.max(usual)).min(limits.wait * unit);
-        backoff.duration = limits.duration * unit;
         (backoff.wait > usual).then_some(backoff.wait / unit)
     }
 
     /// Whether a backoff is in effect.
     pub fn is_backing_off(&self) -> bool {
         self.backoff.wait > 0
-    }
-
-    /// Lowers [`BackoffLimits::duration`] for the current backoff.
-    pub fn shorten_backoff(&mut self, duration: u64) {
-        self.backoff.duration = self.backoff.duration.min(duration * 2 * self.settings.election_ticks as u64);
     }
 }

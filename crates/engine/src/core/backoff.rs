@@ -31,9 +31,8 @@ impl Backoff {
         lease: &Lease,
         expiry: &ExpirySettings,
     ) -> Option<Millis> {
-        let timeouts = replicator.update_backoff(|| {
+        let timeouts = replicator.update_backoff(self.limits(lease, expiry), || {
             self.sessions = replica.state().read().sessions().map(|(id, row)| (row.timeout_ms, id)).collect();
-            self.limits(lease, expiry)
         });
         if replicator.is_backing_off() {
             let state = replica.state().read();
@@ -43,7 +42,6 @@ impl Backoff {
                 }
                 self.sessions.pop();
             }
-            replicator.shorten_backoff(self.limits(lease, expiry).duration);
         } else {
             self.sessions = BinaryHeap::new();
         }

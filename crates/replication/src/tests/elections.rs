@@ -346,7 +346,7 @@ fn a_follower_backs_off_only_after_an_election_in_which_it_has_voted() {
             |id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2, 3])).unwrap();
         let mut nodes = [1, 2, 3].map(start);
         let update =
-            |node: &mut Replicator| node.update_backoff(|| BackoffLimits { wait: 12, duration: 100 });
+            |node: &mut Replicator| node.update_backoff(BackoffLimits { wait: 12, duration: 100 }, || ());
         nodes[0].campaign();
         exchange(&mut nodes);
         while nodes[2].leader().is_some() {

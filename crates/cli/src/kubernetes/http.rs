@@ -9,6 +9,7 @@ use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use ostler_tls::rustls::ClientConfig;
+use ostler_types::member::host_port;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -63,9 +64,8 @@ impl Endpoint {
         authorization: Option<&str>,
         body: Option<&Value>,
     ) -> Result<(StatusCode, Value), HttpError> {
-        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         let mut request =
-            Request::builder().method(method).uri(path).header(HOST, format!("{host}:{}", self.port));
+            Request::builder().method(method).uri(path).header(HOST, host_port(&self.host, self.port));
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }

@@ -58,7 +58,7 @@ pub(super) fn observers(server: &ServerHandle) -> Observers {
     let observer = |peer: &ostler_replication::PeerProgress| {
         let (sid, spec) = member(server, peer.node).filter(|(_, spec)| !spec.votes())?;
         let lag = status.last.0.saturating_sub(peer.matched.0);
-        Some(Observer { remote_socket_address: quorum_address(&spec.addresses[0]), sid, lag })
+        Some(Observer { remote_socket_address: spec.addresses[0].quorum_endpoint(), sid, lag })
     };
     let observers: Vec<Observer> = active.filter_map(observer).collect();
     let view = server.metrics.service();
@@ -84,7 +84,7 @@ pub(super) fn voting_view(server: &ServerHandle) -> VotingView {
     let membership = server.state.membership();
     let voters = membership.members.iter().filter(|(_, member)| member.spec.votes());
     let voter = |spec: &ServerSpec| Voter {
-        server_addresses: spec.addresses.iter().map(quorum_address).collect(),
+        server_addresses: spec.addresses.iter().map(PeerAddress::quorum_endpoint).collect(),
         election_addresses: spec.addresses.iter().map(election_address).collect(),
         client_address: client_address(spec),
         learner_type: spec.role.to_string(),
@@ -116,7 +116,7 @@ pub(super) fn zabstate(server: &ServerHandle) -> ZabState {
     ZabState {
         myid: ensemble.map_or(0, |ensemble| ensemble.server_id.get()),
         is_leader: mode == Some(Mode::Leader),
-        quorum_address: own.map(|spec| quorum_address(&spec.addresses[0])).unwrap_or_default(),
+        quorum_address: own.map(|spec| spec.addresses[0].quorum_endpoint()).unwrap_or_default(),
         election_address: own.map(|spec| election_address(&spec.addresses[0])).unwrap_or_default(),
         client_address: own.map(client_address).unwrap_or_default(),
         voting: matches!(mode, Some(Mode::Leader | Mode::Follower)),
@@ -130,10 +130,6 @@ pub(super) fn zabstate(server: &ServerHandle) -> ZabState {
             _ => "synchronization",
         },
     }
-}
-
-fn quorum_address(address: &PeerAddress) -> String {
-    host_port(&address.host, address.quorum_port)
 }
 
 fn election_address(address: &PeerAddress) -> String {

@@ -188,7 +188,8 @@ impl<'a> Assessor<'a> {
     fn interrupted(&self, connection: &Connection, end: ConnectionEnd) -> Option<Interrupted> {
         let connecting = connection.session.submitted()?;
         let end = connection.end.unwrap_or(end);
-        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms) {
+        let is_recent = |ended: MonoTime| ended + Millis::from(connecting.timeout_ms) / 3 > self.now;
+        let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, is_recent) {
             (Finding::Gone, _) if self.now.since(connecting.received) > STALL_MS => {
                 (Finding::SlowHandshake, Millis::ZERO)
             }
@@ -198,8 +199,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn assess_open(&self, connection: &Connection) -> Finding {
-        let patience = connection.session.timeout() / 2;
-        let is_overdue = |since: MonoTime| self.now.since(since) >= patience + self.stalled_since(since);
+        let is_overdue = |since: MonoTime| self.is_overdue(connection, since);
         match connection.flow.paused() {
             None if is_overdue(connection.activity.last_heard()) => Finding::Silent,
             Some(_) if connection.output.blocked_since().is_some_and(is_overdue) => Finding::NotReading,
@@ -226,20 +226,28 @@ impl<'a> Assessor<'a> {
                 (Finding::Overloaded, Millis::ZERO)
             }
             Finding::None => {
-                self.first_failure(end, connection.activity.last_heard(), connection.session.timeout_ms())
+                // A stall hides when the last input arrived, so it remains the first failure until a heartbeat is overdue.
+                let heard = connection.activity.last_heard();
+                let is_recent = |ended: MonoTime| !self.is_overdue(connection, ended.max(heard));
+                self.first_failure(end, heard, connection.session.timeout_ms(), is_recent)
             }
             _ => (earlier, Millis::ZERO),
         }
     }
 
-    /// Returns the finding for a connection that worked until it closed, and was last heard at `heard`.
-    fn first_failure(&self, end: ConnectionEnd, heard: MonoTime, timeout_ms: u32) -> (Finding, Millis) {
+    /// Returns the finding for a connection that worked until it closed, and was last heard at `heard`. `is_recent` tells
+    /// whether a stall that ended at a given time can explain the close.
+    fn first_failure(
+        &self,
+        end: ConnectionEnd,
+        heard: MonoTime,
+        timeout_ms: u32,
+        is_recent: impl Fn(MonoTime) -> bool,
+    ) -> (Finding, Millis) {
         // Clients abandon a connection after two thirds of their timeout, of which one third may precede the stall.
         let third = Millis::from(timeout_ms) / 3;
-        // A stall hides when the client's last input arrived. It stays the first failure until the silence after it is overdue.
-        let patience = Millis::from(timeout_ms) / 2;
-        let is_recent = |stall: &Stall| stall.ended + patience > self.now && stall.ended + BACKLOG_MS > heard;
-        let stalled: Millis = self.heartbeats.stalls(self.now).filter(is_recent).map(Stall::length).sum();
+        let counts = |stall: &Stall| stall.ended + BACKLOG_MS > heard && is_recent(stall.ended);
+        let stalled: Millis = self.heartbeats.stalls(self.now).filter(counts).map(Stall::length).sum();
         let has_lost_lease = end == ConnectionEnd::LeaseOver && stalled >= self.lease.length(timeout_ms) / 2;
         match self.finding_of(end) {
             Finding::Gone | Finding::Silent if stalled >= third => (Finding::Stalled, stalled),
@@ -270,8 +278,10 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    fn stalled_since(&self, since: MonoTime) -> Millis {
-        self.heartbeats.stalls(self.now).map(|stall| stall.after(since)).sum()
+    /// Whether this server has run for half of the session's timeout since then.
+    fn is_overdue(&self, connection: &Connection, since: MonoTime) -> bool {
+        let stalled: Millis = self.heartbeats.stalls(self.now).map(|stall| stall.after(since)).sum();
+        self.now.since(since) >= connection.session.timeout() / 2 + stalled
     }
 }
 
@@ -315,21 +325,25 @@ mod tests {
 
     #[test]
     fn a_stall_explains_a_close_until_the_client_is_heard_again_or_overdue() {
-        let (settings, stall) = (settings(), Millis(3_000));
-        let ended = START + stall;
-        for (heard, closed, expected) in [
-            (0, 1_000, (Finding::Stalled, stall)),
-            (0, 2_900, (Finding::Stalled, stall)),
-            (0, 3_000, (Finding::Gone, Millis::ZERO)),
-            (1_000, 2_900, (Finding::Gone, Millis::ZERO)),
+        let (settings, ended) = (settings(), START + Millis(3_000));
+        // The times are relative to the end of the first stall.
+        for (heard, second_stall, closed, expected) in [
+            (0, 0..0, 1_000, Finding::Stalled),
+            (0, 0..0, 2_900, Finding::Stalled),
+            (0, 0..0, 3_000, Finding::Silent),
+            (500, 0..0, 3_400, Finding::Stalled),
+            (0, 1_000..2_000, 3_500, Finding::Stalled),
+            (1_000, 0..0, 2_900, Finding::Gone),
         ] {
             let mut heartbeats = Heartbeats::new(START);
-            for elapsed in (0..=closed).step_by(100) {
+            for elapsed in (0..=closed).step_by(100).filter(|elapsed| !second_stall.contains(elapsed)) {
                 heartbeats.begin_report(ended + Millis(elapsed));
             }
+            let mut connection = Lone::attached().connection;
+            connection.activity.restart(ended + Millis(heard));
             let assessor = Assessor::new(&heartbeats, &settings, ended + Millis(closed));
-            let found = assessor.first_failure(ConnectionEnd::PeerClosed, ended + Millis(heard), 6_000);
-            assert_eq!(found, expected, "{heard} {closed}");
+            let (finding, _) = assessor.assess_end(&connection, ConnectionEnd::PeerClosed);
+            assert_eq!(finding, expected, "{heard} {second_stall:?} {closed}");
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use hyper::{Method, StatusCode};
 use ostler_client::{AttemptError, Connecting, ServerAddress, Stream, Transport};
-use ostler_platform::tcp_table::{self, TcpSocket, TcpState};
+use ostler_platform::tcp_table::{self, TcpSocket};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
@@ -86,8 +86,8 @@ struct Description {
 
 /// Looks for one of `servers` on this machine. Without any, that is the default server or, if its port is closed, the one of `choice`.
 pub(super) async fn find(servers: &[ServerAddress], choice: Choice) -> Result<Found, LocalError> {
-    let sockets: Vec<PathBuf> = listeners::unix().filter(|path| ports(path).is_some()).collect();
-    let tcp = if sockets.is_empty() { Vec::new() } else { tcp_table::sockets(&[TcpState::Listen]) };
+    let sockets: Vec<PathBuf> = listeners::unix().into_iter().filter(|path| ports(path).is_some()).collect();
+    let tcp = if sockets.is_empty() { Vec::new() } else { listeners::tcp() };
     if servers.is_empty() && tcp_table::accepting(&tcp, DEFAULT_SERVER).is_none() {
         return only_server(&sockets, &tcp, choice).await;
     }

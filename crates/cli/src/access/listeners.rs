@@ -1,7 +1,7 @@
 //! The listening sockets of this network namespace on Linux. Other systems appear to have none.
 //!
 //! The kernel lists a table in parts and resumes by position, so it skips or repeats a socket if a neighbour is closed or
-//! opened between two parts. Each table is therefore listed twice.
+//! opened between two parts. Two listings of each table are therefore merged: both must skip a socket for it to be missed.
 
 use std::collections::BTreeSet;
 use std::fs::File;

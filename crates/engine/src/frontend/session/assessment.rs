@@ -188,6 +188,7 @@ impl<'a> Assessor<'a> {
     fn interrupted(&self, connection: &Connection, end: ConnectionEnd) -> Option<Interrupted> {
         let connecting = connection.session.submitted()?;
         let end = connection.end.unwrap_or(end);
+        // A handshake has no heartbeats that could be overdue.
         let is_recent = |ended: MonoTime| ended + Millis::from(connecting.timeout_ms) / 3 > self.now;
         let found = match self.first_failure(end, connecting.received, connecting.timeout_ms, is_recent) {
             (Finding::Gone, _) if self.now.since(connecting.received) > STALL_MS => {
@@ -227,6 +228,7 @@ impl<'a> Assessor<'a> {
             }
             Finding::None => {
                 // A stall hides when the last input arrived, so it remains the first failure until a heartbeat is overdue.
+                // Only a paused or closing connection gets here after that, and its silence says nothing about the client.
                 let heard = connection.activity.last_heard();
                 let is_recent = |ended: MonoTime| !self.is_overdue(connection, ended.max(heard));
                 self.first_failure(end, heard, connection.session.timeout_ms(), is_recent)
@@ -278,7 +280,7 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    /// Whether this server has run for half of the session's timeout since then.
+    /// Whether this server has run for half of the session's timeout after `since`.
     fn is_overdue(&self, connection: &Connection, since: MonoTime) -> bool {
         let stalled: Millis = self.heartbeats.stalls(self.now).map(|stall| stall.after(since)).sum();
         self.now.since(since) >= connection.session.timeout() / 2 + stalled
@@ -344,6 +346,27 @@ mod tests {
             let assessor = Assessor::new(&heartbeats, &settings, ended + Millis(closed));
             let (finding, _) = assessor.assess_end(&connection, ConnectionEnd::PeerClosed);
             assert_eq!(finding, expected, "{heard} {second_stall:?} {closed}");
+        }
+    }
+
+    #[test]
+    fn a_stall_explains_the_end_of_a_closing_connection_for_half_a_timeout() {
+        use ConnectionEnd::{LeaseOver, PeerClosed};
+        let (settings, stall) = (settings(), Millis(3_000));
+        for (end, assessed, expected) in [
+            (PeerClosed, 2_900, (Finding::Stalled, stall)),
+            (PeerClosed, 3_000, (Finding::Gone, Millis::ZERO)),
+            (LeaseOver, 2_900, (Finding::Stalled, stall)),
+            (LeaseOver, 3_000, (Finding::CutOff, Millis::ZERO)),
+        ] {
+            let mut heartbeats = Heartbeats::new(START);
+            for elapsed in (0..=assessed).step_by(100) {
+                heartbeats.begin_report(START + stall + Millis(elapsed));
+            }
+            let mut connection = Lone::attached().connection;
+            connection.end = Some(end);
+            let assessor = Assessor::new(&heartbeats, &settings, START + stall + Millis(assessed));
+            assert_eq!(assessor.assess_end(&connection, end), expected, "{end:?} {assessed}");
         }
     }
 }

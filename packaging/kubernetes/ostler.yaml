@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 spec:
   podSelector:
     matchLabels:
@@ -44,9 +44,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 spec:
   maxUnavailable: 1
   # A server that does not serve is no loss.
@@ -65,9 +65,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 automountServiceAccountToken: false
 ---
 # Source: ostler/templates/configmap.yaml
@@ -78,9 +78,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 data:
   # Each pod adds the lines of all servers, and its super user.
   zoo.cfg: |
@@ -102,9 +102,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -119,9 +119,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -140,9 +140,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 spec:
   type: ClusterIP
   selector:
@@ -163,9 +163,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
     app.kubernetes.io/component: servers
 spec:
   clusterIP: None
@@ -193,9 +193,9 @@ metadata:
   labels:
     app.kubernetes.io/name: "ostler"
     app.kubernetes.io/instance: "ostler"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: ostler-0.7.0
+    helm.sh/chart: ostler-0.8.0
 spec:
   replicas: 3
   serviceName: ostler-headless
@@ -234,7 +234,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: ostler
-          image: "ostler:0.7.0"
+          image: "ostler:0.8.0"
           imagePullPolicy: IfNotPresent
           command:
             - sh

@@ -15,7 +15,7 @@ spec:
         # With this restart policy (Kubernetes 1.29), the proxy starts before the application and stops after it.
         - name: ostler-proxy
           restartPolicy: Always
-          image: "ostler:0.7.0"
+          image: "ostler:0.8.0"
           args: [proxy, --zone, "$(POD_ZONE)", --http, "*:7001", --max-memory, "64", "ostler-headless:2181"]
           env:
             # Kubernetes 1.35 and later copy this label from the node. Without it the variable is empty, and the proxy has no zone.
@@ -44,7 +44,7 @@ spec:
       containers:
         # Replace this container by the application. Its connection string is 127.0.0.1:2181.
         - name: app
-          image: "ostler:0.7.0"
+          image: "ostler:0.8.0"
           args: [shell, "127.0.0.1:2181"]
           stdin: true
           tty: true

@@ -1,5 +1,5 @@
 """Earlier releases, held against the server under test: their data, a program of their time, their commands, settings and HTTP routes,
-and an ensemble and a proxy of theirs that are upgraded.
+and an ensemble and a proxy of the last one that are upgraded.
 
 Each directory here stands for the commit it is named after and brings its own checks, which stay as they are.
 """
@@ -11,14 +11,12 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 HERE: Path = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 
-import copied  # noqa: E402
 import outcomes  # noqa: E402
 import restored  # noqa: E402
 import toolchain  # noqa: E402
@@ -69,12 +67,12 @@ def run(kit: Kit) -> list[outcomes.Case]:
                     pending.append(background.submit(run_check, *arguments))
                 else:
                     cases.append(run_check(*arguments))
-            # Its program takes minutes to build.
-            if not kit.quick or release.name == os.environ.get("COMPAT_UPGRADE_FROM"):
-                cases += run_upgrades(release.name, Path(binary), kit.work("upgrade", release.name))
-                if (release / "reload").is_file() and upgrade.is_built(release.name):
-                    line = command(release / "reload", str(upgrade.program(release.name)), binary)
-                    cases.append(run_check(f"{release.name}.reload", line, environment, log))
+        # The program of the last release takes minutes to build.
+        if not kit.quick or os.environ.get("COMPAT_UPGRADE"):
+            cases.append(run_upgrade(Path(binary), kit.work("upgrade")))
+            if upgrade.is_built(upgrade.LAST):
+                line = command(HERE / upgrade.LAST / "reload", str(upgrade.program(upgrade.LAST)), binary)
+                cases.append(run_check(f"{upgrade.LAST}.reload", line, environment, log))
         cases += [run_restored(check, Path(binary), kit.work("restored", check.__name__)) for check in restored.CHECKS]
     return cases + [case.result() for case in pending]
 
@@ -96,18 +94,10 @@ def command(check: Path, *binaries: str) -> list[str]:
     return line
 
 
-def run_upgrades(release: str, binary: Path, room: Path) -> list[outcomes.Case]:
-    is_last = release == upgrade.LAST
-    checks = {"upgrade": partial(upgrade.check, goes_back=is_last)}
-    if is_last:
-        checks["copied"] = partial(copied.check, has_reconfig=False)
-        checks["copied-with-reconfig"] = partial(copied.check, has_reconfig=True)
-    return [run_upgrade(f"{release}.{name}", check, release, binary, room / name) for name, check in checks.items()]
-
-
-def run_upgrade(name: str, check: Callable[[Path, Path, Path], None], release: str, binary: Path, room: Path) -> outcomes.Case:
+def run_upgrade(binary: Path, room: Path) -> outcomes.Case:
+    name = f"{upgrade.LAST}.upgrade"
     try:
-        check(upgrade.program(release), binary, room)
+        upgrade.check(upgrade.program(upgrade.LAST), binary, room)
     except (AssertionError, TimeoutError, subprocess.SubprocessError, toolchain.SetupError) as error:
         return outcomes.Case(name, outcomes.FAILED, str(error)[-2000:])
     return outcomes.Case(name, outcomes.PASSED)

@@ -1,7 +1,4 @@
-"""An ensemble of an earlier release is upgraded to the program under test, server by server, while clients work.
-
-That of the last release then goes back in the same way.
-"""
+"""An ensemble of the last release is upgraded to the program under test and downgraded again, server by server, while clients work."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ from typing import Any
 import toolchain
 
 # The commit of the last release, to which docs/manual/downgrade.md goes back.
-LAST = "5b59054c"
+LAST = "a0eadc05"
 PROGRAMS = toolchain.CACHE / "releases"
 # Elections with time enough on a busy machine, as in crates/ostler/tests/process/ensemble_failover.rs; no port but those of `ostler dev`.
 SETTINGS = ("ostler.tickMs=100", "admin.enableServer=false")
@@ -64,8 +61,8 @@ def program(commit: str) -> Path:
     return directory / "ostler"
 
 
-def check(old: Path, new: Path, room: Path, *, goes_back: bool) -> None:
-    """Upgrades three servers, and may downgrade them again; an assertion says what clients noticed, or what else went wrong."""
+def check(old: Path, new: Path, room: Path) -> None:
+    """Upgrades three servers, and downgrades them again; an assertion says what clients noticed, or what else went wrong."""
     shutil.rmtree(room, ignore_errors=True)
     room.mkdir(parents=True)
     installed, news = room / "ostler", room / "news"
@@ -81,8 +78,7 @@ def check(old: Path, new: Path, room: Path, *, goes_back: bool) -> None:
         # What all servers have in common by now, they use from here on.
         assert_safe(installed, servers)
         restart_each(installed, news)
-        if goes_back:
-            change_release(old, installed, servers, news)
+        change_release(old, installed, servers, news)
     finally:
         ensemble.terminate()
         ensemble.wait(PATIENCE_S)

@@ -4,7 +4,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use ostler_datadir::recovery::data_paths;
-use ostler_engine::{Move, MoveRefusal, Obstacle, Presence};
+use ostler_engine::{Move, MoveRefusal, Obstacle};
 use ostler_runtime::messages::CoreEvent;
 use ostler_types::ServerId;
 use parking_lot::Mutex;
@@ -92,10 +92,6 @@ impl ServerHandle {
         static SAVING: Mutex<()> = Mutex::new(());
         let server = self.server_id();
         if !self.ask_core(|reply| CoreEvent::SetDrained(is_drained, reply))? {
-            if self.metrics.service().members.iter().any(|member| member.presence == Presence::Older) {
-                let message = "No other server is known to be healthy: those of an older release do not report their health.";
-                return Err(refusal(message, "Upgrade them first."));
-            }
             let message = format!("Server {server} is the last healthy server that accepts clients.");
             return Err(refusal(message, "Start, repair or undrain another server first."));
         }
@@ -150,7 +146,6 @@ fn explain(refused: MoveRefusal) -> Refusal {
     let remedy = match obstacles.first() {
         None => return refusal("There is no other server.", "Add servers to the ensemble first."),
         Some((_, Obstacle::NoVote)) => "Only a voting server can lead.",
-        Some((_, Obstacle::OlderRelease)) => "Upgrade the server first.",
         Some((_, Obstacle::Drained)) => "Run `ostler undrain` first.",
         Some((_, Obstacle::ZeroPriority)) => "Raise the setting, and restart that server.",
         Some((_, Obstacle::CutOff(_))) => "Check the network between them.",

@@ -62,7 +62,7 @@ use crate::codec::batch::ends_and_attaches;
 use crate::identity::{Conflict, Conflicts};
 use crate::leader::Leader;
 use crate::leader::expiry::Leases;
-use crate::peer::{self, PeerFrame, Report};
+use crate::peer::{PeerFrame, Report};
 use crate::placement::{Move, MoveRefusal, TransferReason};
 use crate::replica::{ApplyBudget, FrontendRequests, Replica, SlowCommands};
 use crate::service::{Degradation, ServiceView};
@@ -325,7 +325,7 @@ impl Core {
         self.replica.free_old_versions(now);
         self.findings.share(view!(self), &mut self.effects, now);
         if let Some(paths) = self.settings.ensemble.sharing().fan_out.poll(now) {
-            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Watched(paths));
+            self.broadcast(&PeerFrame::Watched(paths));
         }
         self.effects.wake_first(self.replica.to_wake());
         self.replica.mark_woken();
@@ -380,7 +380,7 @@ impl Core {
     /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
         self.peers.link_up(node, server, version, now);
-        self.compare_software();
+        self.raise_feature_level();
         // Reports may have been lost with the previous link, or with an earlier process of that server.
         let slot = self.replica.state().read().membership().slot_of(server);
         if let (Some(leader), Some(slot)) = (self.role.tasks_mut(), slot) {
@@ -388,7 +388,7 @@ impl Core {
         }
         self.service.linked(node, now);
         self.log_syncs.linked(node);
-        self.capacities.linked(node, &self.peers, &mut self.effects);
+        self.capacities.linked(node, &mut self.effects);
         self.publish_least_capacity();
         self.findings.linked(slot);
         self.reports.linked(node);
@@ -474,7 +474,6 @@ impl Core {
                 // A server that has stepped down never leads again in the same term. The sender forwards its commands
                 // again when it learns of the next leader, so the frame is dropped.
             }
-            PeerFrame::Obsolete => {}
             PeerFrame::Report(report) => self.handle_report(node, report, now),
             PeerFrame::ReportAck { number, commit } => {
                 if self.replicator.leader() == Some(node) {
@@ -546,9 +545,9 @@ impl Core {
         Ok(())
     }
 
-    /// Sends a frame that may be dropped to all linked servers with at least this protocol version.
-    fn broadcast(&mut self, version: u16, frame: &PeerFrame) {
-        self.effects.broadcast(self.peers.up_with(version), frame);
+    /// Sends a frame that may be dropped to all linked servers.
+    fn broadcast(&mut self, frame: &PeerFrame) {
+        self.effects.broadcast(self.peers.nodes_up(), frame);
     }
 
     fn slot_of(&self, node: NodeId) -> Option<Slot> {
@@ -606,9 +605,7 @@ impl Core {
         if leader.is_some() || term != previous.term {
             self.campaigns.cancel();
         }
-        if term != previous.term
-            && self.peers.links().all(|(node, _)| self.peers.supports(node, peer::FULL_GRACE_VERSION))
-        {
+        if term != previous.term {
             self.lease.begin_term(now);
         }
         self.proposer.leader_changed(self.service.least_commit_latency(&self.peers), now);
@@ -779,9 +776,9 @@ impl Core {
         self.proposer.release_writes(view!(self), now);
         if self.proposer.take_due(&self.replicator, &self.rounds, now) {
             let stamp = self.log_time(now, wall_ms);
-            let witnessed_ms = self.clock.stamp_entry(stamp, self.replica.state(), &self.peers, now);
+            self.clock.stamp_entry(stamp, now);
             self.bound_counters();
-            self.proposer.propose(&mut self.replicator, stamp.time_ms, witnessed_ms);
+            self.proposer.propose(&mut self.replicator, stamp.time_ms, Some(stamp.witnessed_ms));
         }
     }
 
@@ -807,9 +804,7 @@ impl Core {
         let Output { number, messages, install, append: entries, hard_state, must_sync, .. } = output;
         for message in messages {
             self.log_syncs.sending(&message);
-            if !message.is_receipt() || self.peers.supports(message.to(), peer::RECEIPTS_VERSION) {
-                self.effects.send(message.to(), &PeerFrame::Consensus(message));
-            }
+            self.effects.send(message.to(), &PeerFrame::Consensus(message));
         }
         if let Some((index, _)) = install {
             self.begin_install(index, number);
@@ -1016,7 +1011,7 @@ impl Core {
         self.replica.begin_install();
         self.reports.restart();
         self.nodes_changed();
-        self.compare_software();
+        self.raise_feature_level();
     }
 
     fn finish_install(&mut self, index: LogIndex, state: State) {
@@ -1150,10 +1145,7 @@ impl Core {
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
             // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
             // log.
-            if !is_node
-                && self.peers.supports(node, peer::NOT_MEMBER_VERSION)
-                && report.applied < self.applied()
-            {
+            if !is_node && self.peers.has_linked(node) && report.applied < self.applied() {
                 self.effects.send(node, &PeerFrame::NotMember { index: self.applied() });
             }
             // If the sender is added again, the acknowledgement of a later report also covers this one.
@@ -1205,14 +1197,14 @@ impl Core {
 
     /// Announces that this server has never been a member. The announcement expires, so repeat it until it is one.
     pub fn announce_prospective(&mut self, server: ServerId) {
-        self.broadcast(peer::LINES_VERSION, &PeerFrame::Prospective(server));
+        self.broadcast(&PeerFrame::Prospective(server));
     }
 
     /// Announces that this server was restarted with edited lines. The announcement expires, so repeat it until the
     /// membership has them.
     pub fn announce_edited_lines(&mut self, lines: &ServerLines, now: MonoTime) {
         self.edited_lines.record(self.peers.own(), lines.clone(), now);
-        self.broadcast(peer::LINES_VERSION, &PeerFrame::EditedLines(lines.clone()));
+        self.broadcast(&PeerFrame::EditedLines(lines.clone()));
     }
 
     /// Whether another voter announces these lines of the server `own` as its edit, and the membership has not followed. The lines
@@ -1268,7 +1260,7 @@ impl Core {
 
     fn membership_applied(&mut self) {
         self.nodes_changed();
-        self.compare_software();
+        self.raise_feature_level();
         self.service.report_soon();
         self.role.mark_tasks_due();
         self.effects.notice(CoreNotice::Nodes(self.peers.nodes().clone()));
@@ -1364,10 +1356,8 @@ impl Core {
         }
     }
 
-    /// Publishes to the frontends the oldest protocol version of the members, and raises the feature
-    /// level if all servers support a higher one.
-    fn compare_software(&mut self) {
-        self.settings.ensemble.set_oldest_version(self.peers.oldest_version());
+    /// Raises the feature level if a higher one is needed and possible.
+    fn raise_feature_level(&mut self) {
         let settings = self.settings_to_log();
         if self.replica.state().read().settings().feature_level < settings.feature_level {
             self.own_command(&Command::Configure(settings));
@@ -1393,7 +1383,7 @@ impl Core {
     /// tick.
     pub fn update_memory_shortage(&mut self, is_short: bool, now: MonoTime) {
         if self.memory.should_report(is_short, now) {
-            self.broadcast(peer::MEMORY_REPORT_VERSION, &PeerFrame::Memory { is_short });
+            self.broadcast(&PeerFrame::Memory { is_short });
         }
         self.memory.expire_reports(now);
     }
@@ -1448,15 +1438,15 @@ impl Core {
     fn share_load(&mut self, now: MonoTime) {
         let (usage, refused) = self.settings.ensemble.sharing().meters.take_reports(now);
         if !usage.is_empty() {
-            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Usage(usage));
+            self.broadcast(&PeerFrame::Usage(usage));
         }
         if !refused.is_empty() {
-            self.broadcast(peer::REFUSALS_VERSION, &PeerFrame::Refused(refused));
+            self.broadcast(&PeerFrame::Refused(refused));
         }
         let waits = self.proposer.take_waits(now);
         if !waits.is_empty() {
             self.replica.publish_waits(&waits);
-            self.broadcast(peer::FAIRNESS_VERSION, &PeerFrame::Waits(waits));
+            self.broadcast(&PeerFrame::Waits(waits));
         }
     }
 

@@ -51,8 +51,6 @@ pub(crate) struct Findings {
     silences: HashMap<(SessionId, Generation), (Evidence, MonoTime), FixedState>,
     /// Servers whose port has refused a connection since their last link.
     stopped: BTreeSet<Slot>,
-    /// Whether all members can read a verdict about a proxy in the log.
-    pub(crate) are_verdicts_logged: bool,
 }
 
 #[derive(Debug)]
@@ -141,18 +139,14 @@ impl Findings {
         is_out_of_contact: bool,
         now: MonoTime,
     ) -> Evidence {
-        let logged =
-            |evidence: Evidence| if self.are_verdicts_logged { evidence } else { evidence.without_verdict() };
         if let Some(&(silence, until)) = self.silences.get(&(session, generation))
             && now.since(until) < REPORT_LAG_MS
             && !is_out_of_contact
         {
-            return logged(silence);
+            return silence;
         }
         let finding = match self.sessions.get(&session) {
-            Some(&Held { generation: known, evidence, .. }) if known == generation => {
-                return logged(evidence);
-            }
+            Some(&Held { generation: known, evidence, .. }) if known == generation => return evidence,
             _ if !is_out_of_contact => Finding::None,
             _ if self.stopped.contains(&server) => Finding::Stopped,
             _ => Finding::Unreachable,

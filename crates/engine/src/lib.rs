@@ -59,9 +59,7 @@ pub use ostler_recorder::{
 };
 pub use ostler_watches::{ConnId, Modes, WatchCursor, WatchTable};
 pub use peer::{
-    EVIDENCE_VERSION, FAIRNESS_VERSION, FRAGMENTS_VERSION, FrameError, LARGE_REMOVALS_VERSION, LINES_VERSION,
-    PeerFrame, RELOCATIONS_VERSION, Report, TIME_REPORT_VERSION, VERSION as PEER_VERSION, is_bulk,
-    oldest_version_for,
+    FrameError, OLDEST_VERSION as OLDEST_PEER_VERSION, PeerFrame, Report, VERSION as PEER_VERSION, is_bulk,
 };
 pub use placement::{Move, MoveRefusal, Obstacle, Penalty, PenaltyKind, PlacementSettings, TransferReason};
 pub use replay::{

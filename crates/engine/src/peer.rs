@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_fairness::{RefusedSession, Tickets, UsageReport, WatchedPath};
 use ostler_replication::{MessageError, PeerMessage};
-use ostler_tree::{ServerLines, Settings};
+use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
@@ -11,90 +11,24 @@ use crate::codec::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
 use crate::service::{ServiceFrame, put_ms};
 
-/// Newest supported version of the peer protocol. The oldest is 1.
+/// Newest supported version of the peer protocol.
 pub const VERSION: u16 = 12;
-/// First version with [`PeerFrame::Capacity`].
-pub(crate) const CAPACITY_VERSION: u16 = 12;
-/// First version that supports the feature level [`Settings::RELOCATIONS`], and whose Hello states where its addresses come from.
-pub const RELOCATIONS_VERSION: u16 = 11;
-/// First version that supports the feature level [`Settings::BOUNDED_COUNTERS`].
-pub(crate) const BOUNDED_COUNTERS_VERSION: u16 = 10;
-/// First version in which a new leader grants every session more than its timeout.
-pub(crate) const FULL_GRACE_VERSION: u16 = 10;
-/// First version in which servers report the sessions that they refuse at a tenant's limit.
-pub(crate) const REFUSALS_VERSION: u16 = 10;
-/// First version of the servers that accept a proxy's bound login tickets.
-pub(crate) const BOUND_TICKETS_VERSION: u16 = 9;
-/// First version that supports the feature level [`Settings::PRECISE_AGES`].
-pub(crate) const PRECISE_AGES_VERSION: u16 = 9;
-/// First version in which urgent frames overtake [bulk](is_bulk) ones.
-pub const FRAGMENTS_VERSION: u16 = 8;
-/// First version in which followers send receipts for entries that are not durable yet.
-pub(crate) const RECEIPTS_VERSION: u16 = 8;
-/// First version with reports that are acknowledged without a confirmation round.
-pub(crate) const DIRECT_ACK_VERSION: u16 = 8;
-/// First version in which evidence has a verdict about a proxy.
-pub(crate) const VERDICTS_VERSION: u16 = 8;
-/// First version with service reports.
-pub(crate) const SERVICE_VERSION: u16 = 8;
-/// First version with edited `server.N` lines and their feature level, and with prospective members.
-pub const LINES_VERSION: u16 = 8;
-/// First version in which reports carry the sender's clock.
-pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
-/// First version in which a removed server is notified with `NotMember`.
-pub(crate) const NOT_MEMBER_VERSION: u16 = 3;
-/// First version in which commands may name server ids outside 1 to 254.
-pub(crate) const ANY_ID_VERSION: u16 = 4;
-/// First version in which servers report their wall clock and can read entries with witnessed time.
-pub const TIME_REPORT_VERSION: u16 = 4;
+/// Oldest supported version, that of release 0.7.0. Leases, feature levels and the log's entries assume that no peer is older.
+pub const OLDEST_VERSION: u16 = 12;
 
-/// First version in which servers report memory shortages.
-pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
-/// First version in which servers report that their log is out of space.
-pub(crate) const DISK_REPORT_VERSION: u16 = 5;
-/// First version with fair scheduling, and with the feature level of tenants.
-pub const FAIRNESS_VERSION: u16 = 7;
-/// First version in which a leader schedules handshakes.
-pub(crate) const SESSION_WORK_VERSION: u16 = 9;
-/// First version with findings about sessions, and with the feature level
-/// [`Settings::EXPIRY_EVIDENCE`].
-pub const EVIDENCE_VERSION: u16 = 6;
-
-/// First version that supports the feature level [`Settings::CERTIFICATES`].
-pub(crate) const CERTIFICATES_VERSION: u16 = 4;
-/// First version that supports the feature level [`Settings::LARGE_REMOVALS`].
-pub const LARGE_REMOVALS_VERSION: u16 = 5;
-
-/// Each feature level above 1 with the first version that can apply its entries, newest first.
-const FEATURE_LEVELS: [(u32, u16); Settings::NEWEST_LEVEL as usize - 1] = [
-    (Settings::RELOCATIONS, RELOCATIONS_VERSION),
-    (Settings::BOUNDED_COUNTERS, BOUNDED_COUNTERS_VERSION),
-    (Settings::PRECISE_AGES, PRECISE_AGES_VERSION),
-    (Settings::EDITED_LINES, LINES_VERSION),
-    (Settings::TENANTS, FAIRNESS_VERSION),
-    (Settings::EXPIRY_EVIDENCE, EVIDENCE_VERSION),
-    (Settings::LARGE_REMOVALS, LARGE_REMOVALS_VERSION),
-    (Settings::CERTIFICATES, CERTIFICATES_VERSION),
-];
-
-/// Returns the oldest protocol version that supports this feature level.
-pub fn oldest_version_for(feature_level: u32) -> u16 {
-    FEATURE_LEVELS.iter().find(|&&(level, _)| level <= feature_level).map_or(0, |&(_, first)| first)
-}
-
-/// Layout versions of frames. Only `Report` and `Forward` have more than one.
+/// Layout versions of frames. Only `Forward` has more than one.
 mod layout {
     pub(super) const FIRST: u8 = 1;
-    /// A report with its sender's clock.
+    /// The layout of every report.
     pub(super) const WITH_CLOCK: u8 = 2;
     /// Forwarded commands with their tickets.
     pub(super) const WITH_TICKETS: u8 = 2;
 }
 
+/// The numbers 3, 16, 17 and 21 are retired.
 mod kind {
     pub(super) const CONSENSUS: u8 = 1;
     pub(super) const FORWARD: u8 = 2;
-    pub(super) const NOT_LEADING: u8 = 3;
     pub(super) const REPORT: u8 = 4;
     pub(super) const REPORT_ACK: u8 = 5;
     pub(super) const SNAPSHOT_FAILED: u8 = 6;
@@ -107,12 +41,9 @@ mod kind {
     pub(super) const USAGE: u8 = 13;
     pub(super) const WAITS: u8 = 14;
     pub(super) const WATCHED: u8 = 15;
-    pub(super) const SILENCES: u8 = 16;
-    pub(super) const DETACHED: u8 = 17;
     pub(super) const EDITED_LINES: u8 = 18;
     pub(super) const PROSPECTIVE: u8 = 19;
     pub(super) const SERVICE: u8 = 20;
-    pub(super) const RECEIVED: u8 = 21;
     pub(super) const REFUSED: u8 = 22;
     pub(super) const CAPACITY: u8 = 23;
 }
@@ -128,7 +59,7 @@ pub enum PeerFrame {
         term: Term,
         /// The commands, as in a log entry.
         commands: Bytes,
-        /// Since version 7.
+        /// The scheduling data of the commands.
         tickets: Tickets,
     },
     /// A follower's session activity, for the leader.
@@ -149,42 +80,40 @@ pub enum PeerFrame {
         /// The majority's digest.
         expected: u64,
     },
-    /// Reply to a report from a server that is no longer a member. Since version 3.
+    /// Reply to a report from a server that is no longer a member.
     NotMember {
         /// The sender's applied index.
         index: LogIndex,
     },
-    /// The sender's wall clock. Since version 4.
+    /// The sender's wall clock.
     Time {
         /// Unix time in milliseconds.
         wall_ms: i64,
     },
-    /// Whether the sender has no memory for a larger tree. Since version 4.
+    /// Whether the sender has no memory for a larger tree.
     Memory {
         /// Set while the shortage lasts.
         is_short: bool,
     },
-    /// The bytes that the tree and a write may take together on the sender. Since version 12.
+    /// The bytes that the tree and a write may take together on the sender.
     Capacity(u64),
-    /// Whether the sender's log cannot grow. Since version 5.
+    /// Whether the sender's log cannot grow.
     Disk { is_full: bool },
-    /// The sender's findings about sessions without a working connection. Since version 6.
+    /// The sender's findings about sessions without a working connection.
     Findings(Vec<SessionEvidence>),
-    /// The use of tenants by the sender's clients. Since version 7.
+    /// The use of tenants by the sender's clients.
     Usage(Vec<UsageReport>),
-    /// The sessions that the sender has refused at a tenant's limit. Since version 10.
+    /// The sessions that the sender has refused at a tenant's limit.
     Refused(Vec<RefusedSession>),
-    /// The time that sessions have waited in the leader's schedule since its last such frame. Since version 7.
+    /// The time that sessions have waited in the leader's schedule since its last such frame.
     Waits(Vec<(SessionId, Millis)>),
-    /// The paths with many persistent watchers on the sender. Since version 7.
+    /// The paths with many persistent watchers on the sender.
     Watched(Vec<WatchedPath>),
-    /// A frame that only earlier releases send, and that is ignored.
-    Obsolete,
-    /// The sender was restarted with these edited `server.N` lines. Since version 8.
+    /// The sender was restarted with these edited `server.N` lines.
     EditedLines(ServerLines),
-    /// The sender has never been a member, and asks to serve as a learner until it is added. Since version 8.
+    /// The sender has never been a member, and asks to serve as a learner until it is added.
     Prospective(ServerId),
-    /// The sender's measurements of its service. Since version 8.
+    /// The sender's measurements of its service.
     Service(Box<ServiceFrame>),
 }
 
@@ -194,8 +123,8 @@ pub enum PeerFrame {
 pub struct Report {
     /// Sequence number of the report.
     pub number: u64,
-    /// The sender's monotonic clock at send time. Absent in protocol version 1.
-    pub clock: Option<MonoTime>,
+    /// The sender's monotonic clock at send time.
+    pub clock: MonoTime,
     /// Age of the heard-through time: all client activity before it is in this report or an earlier one.
     pub heard_through_age_ms: u32,
     /// Last entry applied.
@@ -236,7 +165,7 @@ impl PeerFrame {
         // Enough for a heartbeat, a reply or a short report, which covers most frames.
         let mut out = BytesMut::with_capacity(128);
         out.put_u8(match self {
-            PeerFrame::Report(Report { clock: Some(_), .. }) => layout::WITH_CLOCK,
+            PeerFrame::Report(_) => layout::WITH_CLOCK,
             PeerFrame::Forward { tickets, .. } if !tickets.is_empty() => layout::WITH_TICKETS,
             _ => layout::FIRST,
         });
@@ -257,9 +186,7 @@ impl PeerFrame {
                 out.reserve(48 + 12 * report.touches.len());
                 out.put_u8(kind::REPORT);
                 out.put_u64(report.number);
-                if let Some(clock) = report.clock {
-                    out.put_u64(clock.get());
-                }
+                out.put_u64(report.clock.get());
                 out.put_u32(report.heard_through_age_ms);
                 out.put_u64(report.applied.0);
                 let (index, digest) = report.checkpoint.unwrap_or_default();
@@ -321,7 +248,6 @@ impl PeerFrame {
                 out.put_u8(kind::WATCHED);
                 paths.iter().for_each(|path| path.put(&mut out));
             }
-            PeerFrame::Obsolete => out.put_u8(kind::SILENCES),
             PeerFrame::EditedLines(lines) => {
                 let mut body = vec![kind::EDITED_LINES];
                 put_lines(&mut body, lines);
@@ -355,11 +281,14 @@ impl PeerFrame {
             return Err(FrameError::Malformed("cut short"));
         }
         let (layout, kind) = (bytes.get_u8(), bytes.get_u8());
-        let has_clock = match (layout, kind) {
-            (layout::FIRST, _) | (layout::WITH_TICKETS, kind::FORWARD) => false,
-            (layout::WITH_CLOCK, kind::REPORT) => true,
-            _ => return Err(FrameError::Malformed("unknown version")),
+        let is_known = match kind {
+            kind::REPORT => layout == layout::WITH_CLOCK,
+            kind::FORWARD => matches!(layout, layout::FIRST | layout::WITH_TICKETS),
+            _ => layout == layout::FIRST,
         };
+        if !is_known {
+            return Err(FrameError::Malformed("unknown version"));
+        }
         let cut = |_| FrameError::Malformed("cut short");
         let frame = match kind {
             kind::CONSENSUS => return Ok(PeerFrame::Consensus(PeerMessage::decode(bytes)?)),
@@ -378,7 +307,7 @@ impl PeerFrame {
             }
             kind::REPORT => {
                 let number = bytes.try_get_u64().map_err(cut)?;
-                let clock = if has_clock { Some(bytes.try_get_u64().map_err(cut)?) } else { None };
+                let clock = MonoTime(bytes.try_get_u64().map_err(cut)?);
                 let heard_through_age_ms = bytes.try_get_u32().map_err(cut)?;
                 let applied = LogIndex(bytes.try_get_u64().map_err(cut)?);
                 let index = bytes.try_get_u64().map_err(cut)?;
@@ -393,7 +322,7 @@ impl PeerFrame {
                 let checkpoint = (index != 0).then_some((LogIndex(index), digest));
                 PeerFrame::Report(Report {
                     number,
-                    clock: clock.map(MonoTime),
+                    clock,
                     heard_through_age_ms,
                     applied,
                     checkpoint,
@@ -422,9 +351,6 @@ impl PeerFrame {
                 let all =
                     all.collect::<Result<_, _>>().map_err(|_| FrameError::Malformed("truncated finding"))?;
                 return Ok(PeerFrame::Findings(all));
-            }
-            kind::NOT_LEADING | kind::SILENCES | kind::DETACHED | kind::RECEIVED => {
-                return Ok(PeerFrame::Obsolete);
             }
             kind::EDITED_LINES => {
                 let mut fields = Fields(&bytes);
@@ -474,7 +400,7 @@ mod tests {
         commands.push_command(&Command::Refused { id, error: ErrorCode::BadArguments });
         let report = Report {
             number: 7,
-            clock: None,
+            clock: MonoTime(u64::MAX - 1),
             heard_through_age_ms: 3,
             applied: LogIndex(9),
             checkpoint: Some((LogIndex(8), 0xfeed)),
@@ -486,8 +412,7 @@ mod tests {
         let used = TenantUse { sessions: 1, watches: 2, writes_per_second: 3 };
         vec![
             PeerFrame::Forward { term: Term(3), commands: commands.clone(), tickets: Tickets::default() },
-            PeerFrame::Report(report.clone()),
-            PeerFrame::Report(Report { clock: Some(MonoTime(u64::MAX - 1)), ..report }),
+            PeerFrame::Report(report),
             PeerFrame::ReportAck { number: 7, commit: LogIndex(9) },
             PeerFrame::SnapshotFailed { index: LogIndex(4) },
             PeerFrame::Diverged { index: LogIndex(4), expected: 1 },
@@ -525,14 +450,6 @@ mod tests {
     fn frames_round_trip() {
         for frame in frames() {
             assert_eq!(PeerFrame::decode(frame.encode()).unwrap(), frame);
-        }
-    }
-
-    #[test]
-    fn the_obsolete_frames_of_earlier_releases_are_accepted() {
-        for kind in [kind::NOT_LEADING, kind::SILENCES, kind::DETACHED, kind::RECEIVED] {
-            let frame = [&[1, kind][..], &[0; 28]].concat();
-            assert_eq!(PeerFrame::decode(frame.into()).unwrap(), PeerFrame::Obsolete);
         }
     }
 
@@ -588,15 +505,19 @@ mod tests {
 
     #[test]
     fn the_encoding_stays() {
-        let report = &frames()[1];
-        let bytes = report.encode();
-        assert_eq!(bytes[..2], [1, 4]);
-        assert_eq!(bytes.len(), 2 + 8 + 4 + 8 + 8 + 8 + 2 * 12);
-        let bytes_with_clock = frames()[2].encode();
-        assert_eq!(bytes_with_clock[..2], [2, 4]);
-        assert_eq!(bytes_with_clock[2..10], bytes[2..10]);
-        assert_eq!(bytes_with_clock[10..18], (u64::MAX - 1).to_be_bytes());
-        assert_eq!(bytes_with_clock[18..], bytes[10..]);
+        let report: [&[u8]; 10] = [
+            &[2, 4],
+            &7_u64.to_be_bytes(),
+            &(u64::MAX - 1).to_be_bytes(),
+            &3_u32.to_be_bytes(),
+            &9_u64.to_be_bytes(),
+            &8_u64.to_be_bytes(),
+            &0xfeed_u64.to_be_bytes(),
+            &[0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 5],
+            &(-2_i64).to_be_bytes(),
+            &6_u32.to_be_bytes(),
+        ];
+        assert_eq!(frames()[1].encode(), report.concat());
         assert_eq!(PeerFrame::NotMember { index: LogIndex(2) }.encode()[..], [1, 8, 0, 0, 0, 0, 0, 0, 0, 2]);
         assert_eq!(PeerFrame::Memory { is_short: true }.encode()[..], [1, 10, 1]);
     }

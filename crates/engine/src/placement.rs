@@ -95,8 +95,6 @@ pub enum Obstacle {
     NoVote,
     #[error("is down or unreachable")]
     Unreachable,
-    #[error("runs an older release")]
-    OlderRelease,
     #[error("is not serving")]
     NotServing,
     #[error("is drained")]
@@ -148,7 +146,6 @@ impl<'v> Succession<'v> {
         Some(match member.presence {
             _ if !member.votes => Obstacle::NoVote,
             Presence::Unreachable | Presence::Silent => Obstacle::Unreachable,
-            Presence::Older => Obstacle::OlderRelease,
             Presence::Reporting if !self.responsive.contains(&member.node) => Obstacle::Unreachable,
             _ if !report.is_serving => Obstacle::NotServing,
             _ if report.is_drained => Obstacle::Drained,

@@ -97,8 +97,6 @@ impl ServiceReport {
 pub enum Presence {
     /// Its report is current.
     Reporting,
-    /// Its release sends no reports.
-    Older,
     /// It is connected, but has sent no current report.
     Silent,
     Unreachable,

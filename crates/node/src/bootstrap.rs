@@ -25,7 +25,6 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::server_lines::parse_line;
-use ostler_engine::RELOCATIONS_VERSION;
 use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress};
 use ostler_engine::identity::MembershipClaim;
 use ostler_storage::Identity;
@@ -216,13 +215,8 @@ pub fn dial_text(address: &QuorumAddress, is_listed: bool) -> String {
     if is_listed { format!("{text}{LISTED_ITEM},") } else { text }
 }
 
-/// Parses the announcement of a server with this newest protocol version.
-pub fn introduction(
-    (server, node): (ServerId, NodeId),
-    incarnation: u64,
-    version: u16,
-    text: &str,
-) -> Introduction {
+/// Parses the announcement of a server.
+pub fn introduction((server, node): (ServerId, NodeId), incarnation: u64, text: &str) -> Introduction {
     let has = |item| text.split(',').any(|it| it == item);
     let value = |prefix| text.split(',').find_map(|item| item.strip_prefix(prefix));
     let deployment = value(DEPLOYMENT_PREFIX).and_then(|value| {
@@ -237,7 +231,6 @@ pub fn introduction(
         lines: announced_lines(server, text),
         claim: zxid_item(text, VERSION_PREFIX)
             .map(|version| MembershipClaim { version, is_voter: has(VOTES_ITEM) }),
-        supports_relocation: version >= RELOCATIONS_VERSION,
         deployment: deployment.unwrap_or_default(),
         is_trusted: has(TRUSTED_ITEM),
         dialed: value(DIALED_PREFIX).and_then(QuorumAddress::parse),

@@ -3,7 +3,7 @@
 
 use ostler_types::ServerId;
 
-use crate::hello::{Hello, Myself, Purpose, Refusal, RefusalCode};
+use crate::hello::{Hello, Myself, PROTOCOL, Purpose, Refusal, RefusalCode};
 
 /// Checks `them` against `me` and returns the protocol version to use. Checks that need the membership, other
 /// connections or a secret are done elsewhere.
@@ -72,6 +72,17 @@ fn check_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
 /// Checks that the releases are compatible.
 fn check_release(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     let (my_id, their_id) = (me.from.server_id, them.from.server_id);
+    // This includes a server whose own range is restricted for a test, because it behaves like this release.
+    if let Some(old) = [them, me].into_iter().find(|hello| hello.versions.newest < PROTOCOL.oldest) {
+        return refuse(
+            RefusalCode::Versions,
+            format!(
+                "server {} ({}) speaks the peer protocol {}, which is too old for a link between servers {my_id} and \
+                 {their_id}; remedy: run release 0.7.0 on every server first, or stop the ensemble to upgrade it",
+                old.from.server_id, old.software, old.versions
+            ),
+        );
+    }
     let Some(version) = me.versions.common(them.versions) else {
         return refuse(
             RefusalCode::Versions,
@@ -130,7 +141,7 @@ mod tests {
     fn hello(from: Myself, to_server_id: u8) -> Hello {
         Hello {
             from,
-            versions: Versions { oldest: 1, newest: 1 },
+            versions: Versions { oldest: 12, newest: 12 },
             to_server_id: to_server_id.into(),
             purpose: Purpose::Link,
             software: "ostler 0.1".to_owned(),
@@ -146,7 +157,7 @@ mod tests {
 
     #[test]
     fn each_reason_names_both_servers_and_the_remedy() {
-        let refused: [(RefusalCode, Result<u16, Refusal>, &str); 8] = [
+        let refused: [(RefusalCode, Result<u16, Refusal>, &str); 9] = [
             (
                 RefusalCode::OtherCluster,
                 checked(|them| them.from.cluster_id = Some(0xc2)),
@@ -157,11 +168,20 @@ mod tests {
             (
                 RefusalCode::Versions,
                 checked(|them| {
-                    them.versions = Versions { oldest: 2, newest: 3 };
+                    them.versions = Versions { oldest: 13, newest: 14 };
                     them.software = "ostler 9".to_owned();
                 }),
-                "server 1 (ostler 0.1) speaks the peer protocol 1, but server 2 (ostler 9) speaks 2 to 3; remedy: \
+                "server 1 (ostler 0.1) speaks the peer protocol 12, but server 2 (ostler 9) speaks 13 to 14; remedy: \
                  upgrade through a release that speaks both",
+            ),
+            (
+                RefusalCode::Versions,
+                checked(|them| {
+                    them.versions = Versions { oldest: 1, newest: 10 };
+                    them.software = "ostler 0.6.0".to_owned();
+                }),
+                "server 2 (ostler 0.6.0) speaks the peer protocol 1 to 10, which is too old for a link between servers 1 \
+                 and 2; remedy: run release 0.7.0 on every server first, or stop the ensemble to upgrade it",
             ),
             (
                 RefusalCode::Features,
@@ -208,8 +228,18 @@ mod tests {
     }
 
     #[test]
+    fn no_setting_allows_a_version_below_12() {
+        let with =
+            |from, to, newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(myself(from), to) };
+        for (mine, theirs) in [(11, 11), (11, 12), (12, 11)] {
+            let refusal = check_compatibility(&with(1, 2, mine), &with(2, 1, theirs)).unwrap_err();
+            assert_eq!(refusal.code, RefusalCode::Versions);
+        }
+    }
+
+    #[test]
     fn the_highest_common_version_is_used_and_uninitialized_servers_are_accepted() {
-        assert_eq!(checked(|them| them.versions = Versions { oldest: 1, newest: 9 }), Ok(1));
-        assert_eq!(checked(|them| them.from.cluster_id = None), Ok(1));
+        assert_eq!(checked(|them| them.versions = Versions { oldest: 1, newest: 19 }), Ok(12));
+        assert_eq!(checked(|them| them.from.cluster_id = None), Ok(12));
     }
 }

@@ -7,7 +7,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use ostler_engine::FRAGMENTS_VERSION;
 use ostler_types::ServerId;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -17,7 +16,7 @@ use crate::frame::FrameReader;
 use crate::handshake::{self, Answer, HANDSHAKE_TIMEOUT, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use crate::links::{LinkEnd, LinkQueue, LinkedPeer};
-use crate::offers::{OFFER_VERSION, Offer, Origin, REDIAL_INTERVAL, Route};
+use crate::offers::{Offer, Origin, REDIAL_INTERVAL, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::shared::{Shared, Subject};
 use crate::socket::{self, Stream};
@@ -43,33 +42,19 @@ pub(crate) struct Dialer {
     known_good: Option<(SocketAddr, Option<PeerAddress>)>,
     /// The node whose link was lost, until it is known whether its process has exited.
     missed: Option<u64>,
-    contact: Rc<Cell<Contact>>,
+    has_answered: Rc<Cell<bool>>,
 }
 
-/// The outcome of the last dial to a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contact {
-    None,
-    /// The server answered, and may take offers.
-    Current,
-    /// The server answered with a version that has no offers.
-    Older,
-}
-
-impl Contact {
-    pub fn of(dialed: &Result<OutboundConnection, DialError>) -> Contact {
-        match dialed {
-            Ok(connection) if connection.version >= OFFER_VERSION => Contact::Current,
-            Ok(_) => Contact::Older,
-            // This server may lack the secret because it cannot be dialed, or be the clone of a replaced disk. The answer to
-            // an offer tells both sides. A refusal states no version.
-            Err(DialError::RefusedByThem { refusal, .. })
-                if matches!(refusal.code, RefusalCode::Unproven | RefusalCode::OtherDisk) =>
-            {
-                Contact::Current
-            }
-            Err(_) => Contact::None,
+/// Whether the outcome of a dial shows that the server runs, and may take offers.
+fn has_answered(dialed: &Result<OutboundConnection, DialError>) -> bool {
+    match dialed {
+        Ok(_) => true,
+        // This server may lack the secret because it cannot be dialed, or be the clone of a replaced disk. The answer to
+        // an offer tells both sides.
+        Err(DialError::RefusedByThem { refusal, .. }) => {
+            matches!(refusal.code, RefusalCode::Unproven | RefusalCode::OtherDisk)
         }
+        Err(_) => false,
     }
 }
 
@@ -95,7 +80,7 @@ pub(crate) struct OutboundConnection {
     pub hello: Hello,
     pub version: u16,
     pub standing: PeerStatus,
-    /// The third handshake message, if the peer's release expects one.
+    /// The third handshake message, if the answer had proofs.
     confirmation: Option<Vec<u8>>,
     macs: Option<[Mac; 2]>,
     /// Set if the peer has no secret and accepts one.
@@ -154,13 +139,13 @@ impl Dialer {
             pause: Backoff::default(),
             known_good: None,
             missed: None,
-            contact: Rc::new(Cell::new(Contact::None)),
+            has_answered: Rc::default(),
         }
     }
 
-    /// Returns the outcome of the last dial, which the dialer keeps current.
-    pub fn contact(&self) -> Rc<Cell<Contact>> {
-        Rc::clone(&self.contact)
+    /// Returns whether the server has answered the last dial. The dialer keeps the value current.
+    pub fn has_answered(&self) -> Rc<Cell<bool>> {
+        Rc::clone(&self.has_answered)
     }
 
     /// Runs until it is aborted or the server stops.
@@ -246,8 +231,8 @@ impl Dialer {
         let began = Instant::now();
         self.log_success(route);
         tracing::debug!(server = server_id.get(), %address, "peer connected");
-        let link = OpenLink::new(&self.shared, server_id, node_id, version, wants_secret);
-        let mut linked = LinkedPeer { address, route, version, node_id, incarnation: hello.from.incarnation };
+        let link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
+        let mut linked = LinkedPeer { address, route, node_id, incarnation: hello.from.incarnation };
         self.shared.links.linked.lock().insert(server_id, linked);
         let is_proven = macs[0].is_some();
         if route == Route::Offered {
@@ -295,9 +280,7 @@ impl Dialer {
     ) -> LinkEnd {
         let expected = (peer.node_id, peer.incarnation, standing, macs[0].is_some());
         loop {
-            if peer.version >= FRAGMENTS_VERSION {
-                socket::tune_resumable(&stream);
-            }
+            socket::tune_resumable(&stream);
             let dialed = name.borrow().clone();
             let next = tokio::select! {
                 biased;
@@ -449,7 +432,7 @@ impl Dialer {
     }
 
     fn record_dial(&self, dialed: &Result<OutboundConnection, DialError>) {
-        self.contact.set(Contact::of(dialed));
+        self.has_answered.set(has_answered(dialed));
         match dialed {
             Ok(_) | Err(DialError::SecretSent { .. }) => self.shared.offers.forget(self.server_id),
             Err(error) if error.is_unreachable() => {
@@ -556,18 +539,12 @@ struct OpenLink<'a> {
 }
 
 impl OpenLink<'_> {
-    fn new(
-        shared: &Shared,
-        server_id: ServerId,
-        node_id: u64,
-        version: u16,
-        wants_secret: bool,
-    ) -> OpenLink<'_> {
+    fn new(shared: &Shared, server_id: ServerId, node_id: u64, wants_secret: bool) -> OpenLink<'_> {
         shared.open_links.update(|open| open + 1);
         if wants_secret {
             shared.without_secret.borrow_mut().insert(node_id);
         }
-        OpenLink { queue: shared.links.open(node_id, version), shared, server_id, node_id }
+        OpenLink { queue: shared.links.open(node_id), shared, server_id, node_id }
     }
 }
 
@@ -730,9 +707,7 @@ async fn greet(
     }
     let mut sent = Greeting::Hello(mine.clone()).encode();
     let secrets = shared.trust.secrets();
-    if shared.trust.supports_proofs() {
-        proof::append_hello_proofs(&mut sent, &secrets).map_err(|error| handshake_error(error.into()))?;
-    }
+    proof::append_hello_proofs(&mut sent, &secrets).map_err(|error| handshake_error(error.into()))?;
     handshake::send_greeting(&mut stream, &sent).await.map_err(handshake_error)?;
     let mut frames = FrameReader::new(MAX_GREETING_BYTES);
     let HandshakeMessage { greeting, payload, shown } =
@@ -870,11 +845,10 @@ mod tests {
     #[tokio::test]
     async fn a_link_that_ends_leaves_no_trace() {
         let (shared, _events) = super::super::tests::shared();
-        let link = OpenLink::new(&shared, 2.into(), 7, 1, true);
+        let link = OpenLink::new(&shared, 2.into(), 7, true);
         let linked = LinkedPeer {
             address: ([127, 0, 0, 1], 1).into(),
             route: Route::Dialed,
-            version: 1,
             node_id: 7,
             incarnation: 1,
         };

@@ -68,7 +68,7 @@ impl Peers {
         on_event: impl Fn(PeerEvent) + Send + 'static,
     ) -> io::Result<Peers> {
         check(&myself.members);
-        let trust = Trust::new(settings.secrets.clone(), settings.versions)?;
+        let trust = Trust::new(settings.secrets.clone())?;
         let (secrets, optional_secrets) =
             (trust.shared.clone(), crate::SharedSecrets::of(&settings.secrets.optional));
         let is_open = !trust.is_required() && settings.tls.as_ref().is_none_or(|tls| !tls.is_closed);

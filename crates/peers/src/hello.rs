@@ -13,9 +13,8 @@ use ostler_types::ServerId;
 /// The first bytes in each direction of every connection between servers.
 pub(crate) const MAGIC: &[u8; 8] = b"OSTLRPER";
 /// The peer protocol of this release.
-pub const PROTOCOL: Versions = Versions { oldest: 1, newest: ostler_engine::PEER_VERSION };
-/// First protocol version of the servers that follow decision 28.
-pub const IDENTITY_VERSION: u16 = 10;
+pub const PROTOCOL: Versions =
+    Versions { oldest: ostler_engine::OLDEST_PEER_VERSION, newest: ostler_engine::PEER_VERSION };
 /// The longest first frame, in bytes.
 pub(crate) const MAX_GREETING_BYTES: usize = 64 << 10;
 /// The longest list of members in a Hello, in bytes. 254 servers with long names need half of it.
@@ -308,8 +307,7 @@ fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&PeerSta
     out
 }
 
-/// Encodes a server id in one byte. Returns 0 for ids outside 1 to 254: both ids are then appended in full, and
-/// releases that only support short ids refuse the connection.
+/// Encodes a server id in one byte. Returns 0 for ids outside 1 to 254: both ids are then appended in full.
 fn short(id: ServerId) -> u8 {
     u8::try_from(id.get()).ok().filter(|&id| id != 255).unwrap_or(0)
 }
@@ -430,13 +428,13 @@ mod tests {
         }
     }
 
-    /// Version 1, written by hand from the document.
+    /// Written from the document.
     const GOLDEN_HELLO: &[u8] = b"\x01\x02\x01\x01\0\0\0\0\x01\0\x02\0\x04\0\x05\0\
         \xc1\0\0\0\0\0\0\0\xd2\0\0\0\0\0\0\0\x02\x10\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\
         \x0a\0\x0f\0ostler 0.1server.1=a:2888";
 
     #[test]
-    fn the_bytes_of_version_1() {
+    fn the_encoding_stays() {
         assert_eq!(Greeting::Hello(hello()).encode(), GOLDEN_HELLO);
         let mut answer = GOLDEN_HELLO.to_vec();
         answer[0] = 2;

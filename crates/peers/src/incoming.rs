@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ostler_engine::FRAGMENTS_VERSION;
 use ostler_platform::log_rate_limit::{self, Line};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, spawn_local};
@@ -15,11 +14,9 @@ use tokio::task::{AbortHandle, spawn_local};
 use crate::compatibility::check_compatibility;
 use crate::frame::{BadLinkFrame, FrameReader, ReadError};
 use crate::handshake::{self, HandshakeError, HandshakeMessage};
-use crate::hello::{
-    Greeting, Hello, IDENTITY_VERSION, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode,
-};
+use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use crate::link_reader::LinkReader;
-use crate::offers::{self, OFFER_VERSION, Offer, Origin, Route};
+use crate::offers::{self, Offer, Origin, Route};
 use crate::proof::{self, Mac, Transcript};
 use crate::request_connection::RequestConnection;
 use crate::shared::{Shared, Subject};
@@ -98,7 +95,6 @@ pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
 /// A peer whose inbound connection was accepted.
 struct InboundPeer {
     hello: Hello,
-    version: u16,
     we_are_initialized: bool,
     is_trusted: bool,
     /// The MACs for the peer's frames and for ours.
@@ -153,7 +149,7 @@ async fn serve(
             return;
         }
     };
-    let InboundPeer { hello, version, we_are_initialized, is_trusted, macs: [theirs, ours], offer } = peer;
+    let InboundPeer { hello, we_are_initialized, is_trusted, macs: [theirs, ours], offer } = peer;
     if admit(&shared, &hello).is_err() {
         // Another connection won the race. The peer receives the refusal when it retries.
         return;
@@ -189,8 +185,7 @@ async fn serve(
     match hello.purpose {
         Purpose::Link => {
             shared.membership.called(&hello);
-            let reader =
-                LinkReader { stream, frames, mac: ours, version, server_id, node_id: hello.from.node_id };
+            let reader = LinkReader { stream, frames, mac: ours, server_id, node_id: hello.from.node_id };
             receive_frames(shared, reader, (address, route), hello).await;
         }
         // An offer on an offered connection has no use.
@@ -201,12 +196,11 @@ async fn serve(
                 return;
             };
             if socket::extend_timeout(&stream).is_ok() {
-                snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id, version).await;
+                snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id).await;
             }
         }
         Purpose::Question => {
-            request::serve(&shared, RequestConnection { stream, frames, mac: ours }, &hello.from, version)
-                .await
+            request::serve(&shared, RequestConnection { stream, frames, mac: ours }, &hello.from).await
         }
     }
 }
@@ -280,10 +274,7 @@ async fn accept_handshake(
             {
                 shared.emit(PeerEvent::Elsewhere { server_id: hello.from.server_id, cluster_id });
             }
-            if refusal.code == RefusalCode::OtherCluster
-                && hello.versions.newest >= IDENTITY_VERSION
-                && !shared.membership.has_leader()
-            {
+            if refusal.code == RefusalCode::OtherCluster && !shared.membership.has_leader() {
                 refusal.code = RefusalCode::LeaderlessCluster;
             }
             refuse(shared, stream, address, &hello, refusal).await;
@@ -330,10 +321,10 @@ async fn accept_handshake(
         // An uninitialized server joins the cluster that answers its Hello.
         false => we_are_initialized || origin.identifies_host(),
     });
-    if hello.purpose == Purpose::Offer && (offer.is_none() || version < OFFER_VERSION) {
+    if hello.purpose == Purpose::Offer && offer.is_none() {
         return Ok(None);
     }
-    Ok(Some(InboundPeer { hello, version, we_are_initialized, is_trusted, macs, offer }))
+    Ok(Some(InboundPeer { hello, we_are_initialized, is_trusted, macs, offer }))
 }
 
 /// Logs a refusal and sends it to the peer.
@@ -364,10 +355,8 @@ async fn receive_frames(
             offers::REMEDY
         );
     }
-    let (is_proven, is_resumable) = (reader.frames.is_marked(), reader.version >= FRAGMENTS_VERSION);
-    if is_resumable {
-        socket::tune_resumable(&reader.stream);
-    }
+    let is_proven = reader.frames.is_marked();
+    socket::tune_resumable(&reader.stream);
     let inbox = shared.connected.borrow_mut().inbox(&hello.from, is_proven, 2 * shared.settings.queue_bytes);
     let task = spawn_local({
         let (shared, inbox) = (Rc::clone(&shared), Rc::clone(&inbox));
@@ -399,10 +388,8 @@ async fn receive_frames(
     // The link is closed whether the task finished or was aborted.
     let _ = task.await;
     shared.connected.borrow_mut().unregister(server_id, number);
-    if is_resumable {
-        // Keeps the inbox, because the end of a connection may arrive before the handshake of its replacement.
-        tokio::time::sleep(handshake::HANDSHAKE_TIMEOUT).await;
-    }
+    // Keeps the inbox, because the end of a connection may arrive before the handshake of its replacement.
+    tokio::time::sleep(handshake::HANDSHAKE_TIMEOUT).await;
 }
 
 #[cfg(test)]

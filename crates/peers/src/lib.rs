@@ -63,8 +63,8 @@ pub use event::{Credit, FetchError, PeerEvent};
 pub use frame::{BadFrame, BadLinkFrame, FrameReader, MAX_FRAME_BYTES};
 pub use handle::Peers;
 pub use hello::{
-    BadGreeting, Greeting, Hello, IDENTITY_VERSION, MAX_MEMBERS_BYTES, Myself, PROTOCOL, Purpose, Refusal,
-    RefusalCode, Versions,
+    BadGreeting, Greeting, Hello, MAX_MEMBERS_BYTES, Myself, PROTOCOL, Purpose, Refusal, RefusalCode,
+    Versions,
 };
 pub use incoming::STRANGERS;
 pub use links::{Delivery, Sent};

@@ -1,8 +1,8 @@
-//! The kinds of frames on a link since version 8; see `docs/reference/peer-protocol.md`.
+//! The kinds of frames on a link; see `docs/reference/peer-protocol.md`.
 
 use bytes::{Buf, Bytes};
 
-/// A whole urgent message. Earlier versions have only this kind.
+/// A whole urgent message.
 pub(crate) const URGENT: u8 = 0;
 /// A part of a bulk message, other than the last.
 pub(crate) const FRAGMENT: u8 = 1;

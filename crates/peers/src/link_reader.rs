@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ostler_engine::FRAGMENTS_VERSION;
 use ostler_types::ServerId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -41,7 +40,6 @@ pub(crate) struct LinkReader<S> {
     pub frames: FrameReader,
     /// The MAC for replies.
     pub mac: Option<Mac>,
-    pub version: u16,
     pub server_id: ServerId,
     pub node_id: u64,
 }
@@ -51,9 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LinkReader<S> {
     pub async fn run(&mut self, inbox: &Inbox, emit: impl Fn(PeerEvent)) -> Result<Infallible, ReadError> {
         let (server_id, node_id) = (self.server_id, self.node_id);
         self.frames.limit_to(MAX_FRAME_BYTES);
-        if self.version >= FRAGMENTS_VERSION {
-            self.frames.accept_kinds();
-        }
+        self.frames.accept_kinds();
         let mut reported: Option<Instant> = None;
         loop {
             let requests = self.parse(&mut inbox.reassembly.borrow_mut());
@@ -97,10 +93,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LinkReader<S> {
     }
 
     async fn reply(&mut self, payload: &[u8]) {
-        if self.version >= FRAGMENTS_VERSION {
-            // A sender that has exited may have left frames to read. The read after them reports the end.
-            let _ = write_frame(&mut self.stream, &mut self.mac, payload).await;
-        }
+        // A sender that has exited may have left frames to read. The read after them reports the end.
+        let _ = write_frame(&mut self.stream, &mut self.mac, payload).await;
     }
 }
 
@@ -113,22 +107,15 @@ mod tests {
     use super::*;
     use crate::frame::frame_header;
 
-    fn reader<S>(stream: S, version: u16) -> LinkReader<S> {
-        LinkReader {
-            stream,
-            frames: FrameReader::new(1),
-            mac: None,
-            version,
-            server_id: 2.into(),
-            node_id: 7,
-        }
+    fn reader<S>(stream: S) -> LinkReader<S> {
+        LinkReader { stream, frames: FrameReader::new(1), mac: None, server_id: 2.into(), node_id: 7 }
     }
 
     #[tokio::test]
     async fn a_message_waits_for_credit_and_survives_its_connection() {
         let ((mut theirs, ours), (sender, events)) = (tokio::io::duplex(48), channel());
         let (inbox, emit) = (Inbox::new(100), |event| sender.send(event).unwrap());
-        let mut first = reader(ours, FRAGMENTS_VERSION);
+        let mut first = reader(ours);
         let sends = async {
             for number in 0..3 {
                 write_frame(&mut theirs, &mut None, &[number; 40]).await.unwrap();
@@ -140,29 +127,27 @@ mod tests {
             reply = sends => assert_eq!(reply, BUSY),
         }
         assert_eq!(events.try_iter().count(), 2);
-        reader(tokio::io::empty(), FRAGMENTS_VERSION).run(&inbox, emit).await.unwrap_err();
+        reader(tokio::io::empty()).run(&inbox, emit).await.unwrap_err();
         assert!(
             matches!(events.try_recv(), Ok(PeerEvent::Frames { frames, .. }) if frames == [&[2; 40][..]])
         );
     }
 
     #[tokio::test]
-    async fn an_incomplete_message_is_reported_at_a_limited_rate_and_version_7_gets_no_reply() {
-        for version in [7, FRAGMENTS_VERSION] {
-            let ((mut theirs, ours), (sender, events)) = (tokio::io::duplex(1), channel());
-            let (inbox, began) = (Inbox::new(100), Instant::now());
-            let mut link = reader(tokio::io::join(ours, Vec::new()), version);
-            let start = [&frame_header(&[0; 1_000])[..], &[0; 500]].concat();
-            tokio::select! {
-                end = link.run(&inbox, |event| sender.send(event).unwrap()) => panic!("{end:?}"),
-                sent = theirs.write_all(&start) => sent.unwrap(),
-            }
-            let count = events
-                .try_iter()
-                .filter(|event| matches!(event, PeerEvent::Frames { frames, .. } if frames.is_empty()))
-                .count();
-            assert!((1..=1 + began.elapsed().div_duration_f64(PROGRESS_INTERVAL) as usize).contains(&count));
-            assert_eq!(link.stream.writer().is_empty(), version == 7);
+    async fn an_incomplete_message_is_reported_at_a_limited_rate() {
+        let ((mut theirs, ours), (sender, events)) = (tokio::io::duplex(1), channel());
+        let (inbox, began) = (Inbox::new(100), Instant::now());
+        let mut link = reader(tokio::io::join(ours, Vec::new()));
+        let start = [&frame_header(&[0; 1_000])[..], &[0; 500]].concat();
+        tokio::select! {
+            end = link.run(&inbox, |event| sender.send(event).unwrap()) => panic!("{end:?}"),
+            sent = theirs.write_all(&start) => sent.unwrap(),
         }
+        let count = events
+            .try_iter()
+            .filter(|event| matches!(event, PeerEvent::Frames { frames, .. } if frames.is_empty()))
+            .count();
+        assert!((1..=1 + began.elapsed().div_duration_f64(PROGRESS_INTERVAL) as usize).contains(&count));
+        assert!(!link.stream.writer().is_empty());
     }
 }

@@ -71,8 +71,6 @@ pub(crate) struct Links {
 pub(crate) struct LinkedPeer {
     pub address: SocketAddr,
     pub route: Route,
-    /// The negotiated protocol version.
-    pub version: u16,
     /// The node and the process that answered at this address.
     pub node_id: u64,
     pub incarnation: u64,
@@ -156,9 +154,9 @@ impl Links {
     }
 
     /// Opens a link to a node that has none. Frames wait until it [runs](LinkQueue::run).
-    pub fn open(self: &Arc<Links>, node_id: u64, version: u16) -> LinkQueue {
+    pub fn open(self: &Arc<Links>, node_id: u64) -> LinkQueue {
         let number = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
-        let queue = SendQueue::new(number, version, self.queue_bytes);
+        let queue = SendQueue::new(number, self.queue_bytes);
         let outbox = Mutex::new(Outbox {
             queue,
             checks: ReplyChecks::default(),
@@ -500,23 +498,22 @@ mod tests {
     use std::pin::pin;
 
     use ostler_platform::testing::TEST_TIMEOUT;
-    use tokio::io::{AsyncReadExt, DuplexStream, ReadHalf};
+    use tokio::io::{AsyncWrite, DuplexStream, ReadHalf};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::yield_now;
     use tokio::time::timeout;
 
-    use super::super::frame::FRAME_HEADER;
+    use super::super::frame::{FRAME_HEADER, write_frame};
+    use super::super::link_frame::{CONTROL, Control};
     use super::super::proof::mac_for_tests;
     use super::super::socket::Stream;
     use super::*;
 
     const NODE: u64 = 7;
-    /// The last version in which a receiver need not reply.
-    const VERSION: u16 = 7;
 
     fn open(queue_bytes: usize) -> (Arc<Links>, LinkQueue) {
         let links = Arc::new(Links::new(queue_bytes));
-        let queue = links.open(NODE, VERSION);
+        let queue = links.open(NODE);
         (links, queue)
     }
 
@@ -534,6 +531,35 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let ours = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         (ours, listener.accept().await.unwrap().0)
+    }
+
+    /// The other end of a link whose messages are all urgent.
+    struct Receiver<S> {
+        stream: S,
+        frames: FrameReader,
+    }
+
+    impl<S: AsyncRead + AsyncWrite + Unpin> Receiver<S> {
+        fn new(stream: S, mac: Option<Mac>) -> Receiver<S> {
+            let mut frames = FrameReader::new(MAX_FRAME_BYTES);
+            frames.accept_kinds();
+            frames.expect(mac);
+            Receiver { stream, frames }
+        }
+
+        /// Returns the next message, or `None` at the end of the connection. Acknowledges the requests before it.
+        async fn next(&mut self) -> Option<Bytes> {
+            loop {
+                match self.frames.next_with_kind().unwrap() {
+                    Some((CONTROL, control)) if control == Control::Request.encode() => {
+                        write_frame(&mut self.stream, &mut None, ACKNOWLEDGED).await.unwrap();
+                    }
+                    Some((CONTROL, _)) => {}
+                    Some((_, message)) => return Some(message),
+                    None => self.frames.fill(&mut self.stream).await.ok()?,
+                }
+            }
+        }
     }
 
     /// Runs the link's task until it blocks.
@@ -566,7 +592,7 @@ mod tests {
     #[test]
     fn a_queue_that_is_replaced_does_not_close_its_successor() {
         let (links, mut first) = open(1000);
-        let mut second = links.open(NODE, VERSION);
+        let mut second = links.open(NODE);
         first.close();
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Queued);
         second.close();
@@ -577,7 +603,7 @@ mod tests {
     fn frames_for_a_lost_link_are_not_sent_on_the_next_one() {
         let (links, first) = open(1000);
         assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::Queued);
-        let second = links.open(NODE, VERSION);
+        let second = links.open(NODE);
         assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::NoLink);
         assert_eq!(links.send(NODE, Some(second.number), frame(1), Delivery::OrBreak), Sent::Queued);
     }
@@ -597,23 +623,28 @@ mod tests {
     #[tokio::test]
     async fn a_closed_queue_is_written_to_its_end() {
         let (links, queue) = open(1 << 20);
-        for len in [1, GATHER_BYTES, GATHER_BYTES + 1, 300_000, 5] {
+        let lengths = [1, GATHER_BYTES, GATHER_BYTES + 1, 300_000, 5];
+        for len in lengths {
             assert_eq!(links.send(NODE, None, frame(len), Delivery::MayDrop), Sent::Queued);
         }
-        let queued = links.queued(NODE);
         links.close();
-        let (ours, mut theirs) = tokio::io::duplex(1 << 20);
-        assert!(matches!(queue.run(halves(ours), [None, None]).await, LinkEnd::Stopped));
-        let mut written = Vec::new();
-        theirs.read_to_end(&mut written).await.unwrap();
-        assert_eq!(written.len(), queued);
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        let (mut receiver, mut received) = (Receiver::new(theirs, None), Vec::new());
+        let reads = async {
+            while let Some(message) = receiver.next().await {
+                received.push(message.len());
+            }
+        };
+        let (end, ()) = tokio::join!(queue.run(halves(ours), [None, None]), reads);
+        assert!(matches!(end, LinkEnd::Stopped));
+        assert_eq!(received, lengths);
         assert_eq!(queue.link.outbox.lock().queue.queued(), 0);
     }
 
     #[tokio::test]
     async fn senders_write_themselves_until_the_socket_is_full_and_again_when_it_is_not() {
         let (links, queue) = open(1 << 30);
-        let (ours, mut theirs) = connection().await;
+        let (ours, theirs) = connection().await;
         let mut task = pin!(queue.run(Stream::Plain(ours).split(), [Some(mac_for_tests()), None]));
         run_until_blocked(&mut task).await;
         let sent = Cell::new(0_u32);
@@ -624,8 +655,7 @@ mod tests {
             assert_eq!(links.send(NODE, None, frames, Delivery::OrBreak), Sent::Queued);
             links.queued(NODE)
         };
-        let mut reader = FrameReader::new(MAX_FRAME_BYTES);
-        reader.expect(Some(mac_for_tests()));
+        let mut receiver = Receiver::new(theirs, Some(mac_for_tests()));
         for _ in 0..2 {
             let first = sent.get();
             while send(1) > 0 {
@@ -636,8 +666,8 @@ mod tests {
             assert_eq!(send(AT_ONCE_BYTES), left + 4 + AT_ONCE_BYTES + 2 * FRAME_HEADER);
             let reads = async {
                 for expected in first..sent.get() {
-                    assert_eq!(reader.read(&mut theirs).await.unwrap(), expected.to_le_bytes()[..]);
-                    reader.read(&mut theirs).await.unwrap();
+                    assert_eq!(receiver.next().await.unwrap(), expected.to_le_bytes()[..]);
+                    receiver.next().await.unwrap();
                 }
             };
             tokio::select! {
@@ -670,7 +700,7 @@ mod tests {
     #[tokio::test]
     async fn the_task_writes_what_a_sender_has_left_although_nothing_comes_after_it() {
         let (links, queue) = open(1 << 30);
-        let ((ours, mut theirs), mut sent) = (connection().await, 1);
+        let ((ours, theirs), mut sent) = (connection().await, 1);
         let mut task = pin!(queue.run(Stream::Plain(ours).split(), [None, None]));
         // Senders write only to a socket that is known to take bytes.
         links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
@@ -682,27 +712,31 @@ mod tests {
             links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
             sent += 1;
         }
-        let mut all = vec![0; sent * (FRAME_HEADER + GATHER_BYTES)];
+        let mut receiver = Receiver::new(theirs, None);
+        let reads = async {
+            for _ in 0..sent {
+                assert_eq!(receiver.next().await.unwrap().len(), GATHER_BYTES);
+            }
+        };
         tokio::select! {
             end = task => panic!("{end}"),
-            read = timeout(TEST_TIMEOUT, theirs.read_exact(&mut all)) => read.unwrap().unwrap(),
+            read = timeout(TEST_TIMEOUT, reads) => read.unwrap(),
         };
     }
 
     #[tokio::test]
     async fn a_link_keeps_nothing_back_and_ends_when_another_takes_its_place() {
-        let ((links, queue), (ours, mut theirs)) = (open(1000), tokio::io::duplex(1000));
+        let ((links, queue), (ours, theirs)) = (open(1000), tokio::io::duplex(1000));
         let (reader, writer) = tokio::io::split(ours);
         let mut task = pin!(
             queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), [None, None])
         );
         links.send(NODE, None, frame(1), Delivery::MayDrop);
         run_until_blocked(&mut task).await;
-        assert_eq!(
-            timeout(TEST_TIMEOUT, theirs.read(&mut [0; 100])).await.unwrap().unwrap(),
-            FRAME_HEADER + 1
-        );
-        let _next = links.open(NODE, VERSION);
-        assert!(matches!(timeout(TEST_TIMEOUT, task).await, Ok(LinkEnd::Stopped)));
+        let mut receiver = Receiver::new(theirs, None);
+        assert_eq!(timeout(TEST_TIMEOUT, receiver.next()).await.unwrap(), frame(1).pop());
+        let _next = links.open(NODE);
+        let ended = timeout(TEST_TIMEOUT, async { tokio::join!(task, receiver.next()) }).await;
+        assert!(matches!(ended, Ok((LinkEnd::Stopped, None))));
     }
 }

@@ -6,14 +6,12 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ostler_types::ServerId;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::dialer::{Contact, DialError, Dialer, connect_to_any};
+use crate::dialer::{DialError, Dialer, connect_to_any};
 use crate::frame::FrameReader;
 use crate::hello::{MAX_GREETING_BYTES, Purpose, RefusalCode};
-use crate::offers::REMEDY;
 use crate::shared::{Shared, Subject};
 use crate::{PeerEvent, PeerTarget, incoming};
 
@@ -21,16 +19,14 @@ use crate::{PeerEvent, PeerTarget, incoming};
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of consecutive checks without a link before a connection is offered.
 const CHECKS_BEFORE_OFFER: u32 = 2;
-/// Number of such checks before a peer that takes no offers is reported. It may be loading its data.
-const CHECKS_BEFORE_REPORT: u32 = 10;
 
 /// Runs the dialer, and offers connections beside it, until it is aborted or the server stops.
 pub(crate) async fn run_beside(dialer: Dialer, shared: Rc<Shared>, target: Rc<RefCell<PeerTarget>>) {
-    let contact = dialer.contact();
+    let has_answered = dialer.has_answered();
     tokio::select! {
         biased;
         () = dialer.run() => {}
-        never = keep_offering(&shared, &target, &contact) => match never {},
+        never = keep_offering(&shared, &target, &has_answered) => match never {},
     }
 }
 
@@ -38,19 +34,15 @@ pub(crate) async fn run_beside(dialer: Dialer, shared: Rc<Shared>, target: Rc<Re
 async fn keep_offering(
     shared: &Rc<Shared>,
     target: &RefCell<PeerTarget>,
-    contact: &Cell<Contact>,
+    has_answered: &Cell<bool>,
 ) -> Infallible {
     let server_id = target.borrow().server_id;
     let mut checks = 0_u32;
     loop {
         sleep(CHECK_INTERVAL).await;
-        let is_missing = contact.get() != Contact::None && !shared.connected.borrow().has_dialed(server_id);
+        let is_missing = has_answered.get() && !shared.connected.borrow().has_dialed(server_id);
         checks = if is_missing { checks.saturating_add(1) } else { 0 };
-        let is_one_way = match contact.get() {
-            Contact::Current if checks >= CHECKS_BEFORE_OFFER => offer_while_used(shared, target).await,
-            Contact::Older if checks >= CHECKS_BEFORE_REPORT => report_older(shared, server_id),
-            _ => false,
-        };
+        let is_one_way = checks >= CHECKS_BEFORE_OFFER && offer_while_used(shared, target).await;
         shared.links.set_one_way(server_id, is_one_way);
     }
 }
@@ -85,18 +77,4 @@ async fn offer_while_used(shared: &Rc<Shared>, target: &RefCell<PeerTarget>) -> 
             connection.address,
         ));
     }
-}
-
-/// Logs that a server of an older release does not connect. Returns false if it need not, because one of the two is
-/// uninitialized.
-fn report_older(shared: &Shared, server_id: ServerId) -> bool {
-    let is_linked = shared.links.linked.lock().contains_key(&server_id);
-    if is_linked && shared.should_log(Subject::Offer(server_id), "older") {
-        tracing::warn!(
-            server = server_id.get(),
-            "this server can connect to server {server_id}, but that server does not connect in return, and its \
-             release needs a connection in each direction; remedy: {REMEDY}, or upgrade server {server_id}"
-        );
-    }
-    is_linked
 }

@@ -22,8 +22,6 @@ use crate::hello::{Myself, Refusal, RefusalCode};
 use crate::secret::SECRET_FILE;
 use crate::socket::Stream;
 
-/// First protocol version with offered connections.
-pub(crate) const OFFER_VERSION: u16 = 9;
 /// Interval at which a server is dialed while its link uses an offered connection.
 pub(crate) const REDIAL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after a failed dial for which an offer is used without dialing first: [`REDIAL_INTERVAL`], a connect timeout and

@@ -38,10 +38,6 @@ pub const MAX_QUESTION_BYTES: usize = 64 << 10;
 /// Maximum size of a response, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
-/// First protocol version that supports requests.
-const REQUEST_VERSION: u16 = 4;
-/// First protocol version in which a connection carries more than one request.
-const REUSE_VERSION: u16 = 8;
 /// Time after which an unused connection is closed. Servers copy each other's journals every two seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,11 +57,6 @@ pub enum AskError {
     /// There is no link to the server.
     #[error("server {0} is not connected")]
     NotConnected(ServerId),
-    /// The server's release does not support requests.
-    #[error(
-        "server {0} runs an older release, which does not support requests between servers; remedy: upgrade it"
-    )]
-    Older(ServerId),
     /// The request is longer than [`MAX_QUESTION_BYTES`].
     #[error("the request has more than {MAX_QUESTION_BYTES} bytes")]
     LongQuestion,
@@ -140,10 +131,7 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
     }
     let _permit = shared.asking.acquire().await.expect("the semaphore is never closed");
     let linked = shared.links.linked.lock().get(&server_id).copied();
-    let LinkedPeer { address, route, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
-    if version < REQUEST_VERSION {
-        return Err(AskError::Older(server_id));
-    }
+    let LinkedPeer { address, route, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
     let failed = |cause: &dyn std::fmt::Display| AskError::Failed { server_id, cause: cause.to_string() };
     let kept = shared.kept_connections.borrow_mut().remove(&server_id);
     let started = match kept {
@@ -182,7 +170,7 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> R
     }
     let cause = match part[0] {
         kind::END => {
-            if version >= REUSE_VERSION && shared.links.linked.lock().contains_key(&server_id) {
+            if shared.links.linked.lock().contains_key(&server_id) {
                 shared.kept_connections.borrow_mut().insert(server_id, connection);
             }
             return Ok(answer);
@@ -206,11 +194,11 @@ async fn start(
 }
 
 /// Serves the requests of an accepted connection.
-pub(crate) async fn serve(shared: &Shared, mut connection: RequestConnection, from: &Myself, version: u16) {
+pub(crate) async fn serve(shared: &Shared, mut connection: RequestConnection, from: &Myself) {
     // Whatever revokes a server's access closes its link, so only the first request may do without one.
     let is_proven = connection.frames.is_marked();
     let current_link = || shared.connected.borrow().number_of(from, is_proven);
-    let link = current_link().filter(|_| version >= REUSE_VERSION);
+    let link = current_link();
     connection.frames.limit_to(1 + MAX_QUESTION_BYTES);
     let mut next = next_request(&mut connection, REQUEST_TIMEOUT).await;
     while let Some(request) = next.take() {

@@ -1,14 +1,13 @@
 //! The messages of an outbound link, and the order in which their frames are written.
 //!
 //! Urgent messages go first, and bulk messages follow in fragments as the [`Window`] allows. Both are kept until they are
-//! acknowledged, so that the link can continue on another connection. Before version 8, every message counts as urgent
-//! and none is kept.
+//! acknowledged, so that the link can continue on another connection.
 
 use std::collections::VecDeque;
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
-use ostler_engine::{FRAGMENTS_VERSION, is_bulk};
+use ostler_engine::is_bulk;
 
 use crate::frame::FRAME_HEADER;
 use crate::link_frame::{BULK, CONTROL, Control, FRAGMENT, Position, URGENT};
@@ -22,7 +21,6 @@ pub(crate) type Batch = Vec<(u8, Bytes)>;
 
 pub(crate) struct SendQueue {
     link: u64,
-    has_classes: bool,
     /// Maximum number of unwritten bytes of each class.
     capacity: usize,
     urgent: Class,
@@ -53,16 +51,14 @@ struct Class {
 }
 
 impl SendQueue {
-    pub fn new(link: u64, version: u16, capacity: usize) -> SendQueue {
-        let has_classes = version >= FRAGMENTS_VERSION;
+    pub fn new(link: u64, capacity: usize) -> SendQueue {
         SendQueue {
             link,
-            has_classes,
             capacity,
             urgent: Class::default(),
             bulk: Class::default(),
             window: window_for(capacity),
-            first: has_classes.then_some(Control::Open { link }),
+            first: Some(Control::Open { link }),
             requests: VecDeque::new(),
             wants_request: false,
         }
@@ -70,7 +66,6 @@ impl SendQueue {
 
     /// Returns whether all messages were queued. If only the bulk queue is full, the urgent ones still are.
     pub fn push(&mut self, messages: Vec<Bytes>) -> bool {
-        let is_bulk = |message: &Bytes| self.has_classes && is_bulk(message);
         let (mut urgent, mut bulk) = (0, 0);
         for message in &messages {
             *(if is_bulk(message) { &mut bulk } else { &mut urgent }) += FRAME_HEADER + message.len();
@@ -105,9 +100,7 @@ impl SendQueue {
         while self.is_urgent_ready() && self.urgent.writing < WRITE_BYTES {
             batch.push((URGENT, self.urgent.take(usize::MAX).0));
         }
-        if !self.has_classes {
-            self.urgent.release(self.urgent.taken);
-        }
+
         let piece_bytes = self.window.piece_bytes();
         while self.is_bulk_ready() && self.bulk.writing < piece_bytes {
             let (piece, is_last) = self.bulk.take(piece_bytes);
@@ -250,7 +243,7 @@ mod tests {
 
     #[test]
     fn an_urgent_message_passes_a_closed_window_and_a_full_bulk_queue() {
-        let mut queue = SendQueue::new(1, FRAGMENTS_VERSION, 1 << 20);
+        let mut queue = SendQueue::new(1, 1 << 20);
         assert!(queue.push(vec![bulk(1 << 20)]));
         let fragments = drain(&mut queue).into_iter().filter(|(kind, _)| *kind == FRAGMENT);
         assert_eq!(fragments.map(|(_, piece)| piece.len()).collect::<Vec<_>>(), [16 << 10; 8]);
@@ -259,17 +252,8 @@ mod tests {
     }
 
     #[test]
-    fn version_7_has_whole_messages_in_one_order_and_no_other_frames() {
-        let mut queue = SendQueue::new(1, 7, 4 << 20);
-        assert!(queue.push(vec![bulk(1 << 20), urgent(10)]));
-        assert!(drain(&mut queue) == [(URGENT, bulk(1 << 20)), (URGENT, urgent(10))]);
-        queue.request_acknowledgement();
-        assert!(!queue.is_ready() && !queue.acknowledge() && queue.urgent.messages.is_empty());
-    }
-
-    #[test]
     fn a_peer_that_never_acknowledges_fills_the_queue() {
-        let mut queue = SendQueue::new(1, FRAGMENTS_VERSION, 1_000);
+        let mut queue = SendQueue::new(1, 1_000);
         let accepted = [(); 4].map(|()| {
             drain(&mut queue);
             queue.push(vec![urgent(600)])
@@ -279,7 +263,7 @@ mod tests {
 
     #[test]
     fn acknowledged_fragments_are_not_sent_again() {
-        let mut queue = SendQueue::new(1, FRAGMENTS_VERSION, 1 << 20);
+        let mut queue = SendQueue::new(1, 1 << 20);
         queue.push(vec![bulk(1 << 20)]);
         drain(&mut queue);
         while queue.acknowledge() {}
@@ -293,7 +277,7 @@ mod tests {
         fn messages_arrive_once_and_in_order_however_connections_are_replaced(
             steps in prop::collection::vec((0..8u8, 3..70_000usize), 0..60),
         ) {
-            let (mut queue, mut receiver) = (SendQueue::new(1, FRAGMENTS_VERSION, 64 << 20), Reassembly::default());
+            let (mut queue, mut receiver) = (SendQueue::new(1, 64 << 20), Reassembly::default());
             let (kind, open) = queue.take().remove(0);
             receiver.push(kind, open).unwrap();
             let (mut sent, mut wire, mut acks) = (Vec::new(), Batch::new(), 0);

@@ -11,8 +11,8 @@ use crate::trust::Secrets;
 /// Settings of the peer transport.
 #[derive(Clone, Debug)]
 pub struct PeerSettings {
-    /// The protocol versions to offer. Default: [`PROTOCOL`]. Other values are for upgrade tests: an unknown version
-    /// behaves like the newest one of this release.
+    /// The protocol versions to offer. Default: [`PROTOCOL`]. Other values are for upgrade tests: a later version
+    /// behaves like the newest one of this release, and no link has an earlier one.
     pub versions: Versions,
     /// Size of the send queue per link and class; frames beyond it are not sent. The receive buffer is twice as large.
     /// Default: 64 MiB.

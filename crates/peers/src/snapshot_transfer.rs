@@ -11,7 +11,7 @@
 //!          1  offset     u64
 //!          9  bytes of the file
 //! missing  0  kind       u8   2: there is no such snapshot (any more)
-//! ack      0  kind       u8   1: the reply to each chunk, since version 8
+//! ack      0  kind       u8   1: the reply to each chunk
 //! ```
 //! Each message is one frame, with a MAC on authenticated connections. Integers are little-endian. The file's contents
 //! are verified when it is adopted.
@@ -23,7 +23,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use ostler_engine::FRAGMENTS_VERSION;
 use ostler_platform::bandwidth_limit::BandwidthLimit;
 use ostler_storage::{
     DiskError, IncomingSnapshot, SnapshotError, SnapshotFile, SnapshotStore, SnapshotTicket,
@@ -108,7 +107,6 @@ pub async fn serve<S>(
     frames: &mut FrameReader,
     mut mac: Option<Mac>,
     to: ServerId,
-    version: u16,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -139,10 +137,9 @@ pub async fn serve<S>(
             let (reader, mut writer) = tokio::io::split(stream);
             let window = watch::Sender::new(Window::new(MAX_WINDOW_BYTES));
             let mut acks = pin!(read_acknowledgements(reader, frames, &window));
-            let window = (version >= FRAGMENTS_VERSION).then_some(&window);
             let sent = tokio::select! {
                 biased;
-                sent = send_file(shared, &mut writer, &mut mac, window, Arc::new(file), ticket.file_bytes, offset) => sent,
+                sent = send_file(shared, &mut writer, &mut mac, &window, Arc::new(file), ticket.file_bytes, offset) => sent,
                 cause = &mut acks => Err(cause),
             };
             match sent {
@@ -200,12 +197,11 @@ async fn read_acknowledgements(
     }
 }
 
-/// `window` is `None` if the peer's release does not acknowledge chunks.
 async fn send_file(
     shared: &Shared,
     stream: &mut (impl AsyncWrite + Unpin),
     mac: &mut Option<Mac>,
-    window: Option<&watch::Sender<Window>>,
+    window: &watch::Sender<Window>,
     file: Arc<SnapshotFile>,
     file_bytes: u64,
     mut offset: u64,
@@ -213,13 +209,10 @@ async fn send_file(
     let broken = |error: std::io::Error| error.to_string();
     let chunk_bytes = chunk_bytes(&shared.pace.borrow());
     while offset < file_bytes {
-        let mut bytes = chunk_bytes.min(file_bytes - offset);
-        if let Some(window) = window {
-            if timeout(STALL_TIMEOUT, window.subscribe().wait_for(Window::is_open)).await.is_err() {
-                return Err("no acknowledgement for 30 seconds".to_owned());
-            }
-            bytes = bytes.min(window.borrow().piece_bytes() as u64);
+        if timeout(STALL_TIMEOUT, window.subscribe().wait_for(Window::is_open)).await.is_err() {
+            return Err("no acknowledgement for 30 seconds".to_owned());
         }
+        let bytes = chunk_bytes.min(file_bytes - offset).min(window.borrow().piece_bytes() as u64);
         let at = shared.pace.borrow_mut().reserve(bytes, Instant::now());
         sleep_until(at.into()).await;
         let from = Arc::clone(&file);
@@ -233,12 +226,10 @@ async fn send_file(
         if n < bytes {
             return Err("the file was truncated".to_owned());
         }
-        if let Some(window) = window {
-            window.send_modify(|window| {
-                window.sent(bytes);
-                window.requested(Instant::now());
-            });
-        }
+        window.send_modify(|window| {
+            window.sent(bytes);
+            window.requested(Instant::now());
+        });
         timeout(STALL_TIMEOUT, write_frame(stream, mac, &chunk))
             .await
             .map_err(|_| "write timed out after 30 seconds".to_owned())?
@@ -348,10 +339,8 @@ async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Download)
             Err(_) => return Err(AttemptError::Retry("read timed out after 30 seconds".to_owned())),
         };
         received.take(shared, frame).await?;
-        if connection.version >= FRAGMENTS_VERSION {
-            // Chunks may remain to be read from a broken connection. The read after them reports the error.
-            let _ = write_frame(&mut stream, &mut mac, ACKNOWLEDGED).await;
-        }
+        // Chunks may remain to be read from a broken connection. The read after them reports the error.
+        let _ = write_frame(&mut stream, &mut mac, ACKNOWLEDGED).await;
     }
     Ok(())
 }

@@ -256,7 +256,7 @@ pub(crate) fn extend_timeout(stream: &Stream) -> io::Result<()> {
     socket_of(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))
 }
 
-/// Sets the options of a link of version 8 or later. The link also works where the kernel rejects them.
+/// Sets the options of a link. The link also works where the kernel rejects them.
 #[cfg(target_os = "linux")]
 pub(crate) fn tune_resumable(stream: &Stream) {
     let socket = socket_of(stream);

@@ -191,9 +191,9 @@ pub fn hello(server: u8, says: &str) -> Hello {
             features: Versions { oldest: 1, newest: 1 },
             members: says.to_owned(),
         },
-        versions: Versions { oldest: 1, newest: ostler_engine::TIME_REPORT_VERSION },
+        versions: crate::PROTOCOL,
         to_server_id: 1.into(),
         purpose: Purpose::Link,
-        software: "ostler 0.1.0".to_owned(),
+        software: "ostler 0.7.0".to_owned(),
     }
 }

@@ -14,12 +14,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
-use crate::hello::{Hello, Refusal, RefusalCode, Versions};
+use crate::hello::{Hello, Refusal, RefusalCode};
 use crate::proof::{MAX_SECRETS, Proofs};
 use crate::secret::Secret;
 
-/// First protocol version in which servers prove the ensemble's secret.
-const PROOF_VERSION: u16 = 4;
 /// Maximum number of received but unconfirmed secrets. An unauthenticated peer may send any number.
 const MAX_UNCONFIRMED: usize = 4;
 
@@ -66,7 +64,6 @@ impl SharedSecrets {
 
 /// The authentication state of this server.
 pub(crate) struct Trust {
-    supports_proofs: bool,
     configured: Vec<Secret>,
     optional: Vec<Secret>,
     directory: Option<PathBuf>,
@@ -94,21 +91,13 @@ struct UnconfirmedSecret {
 }
 
 impl Trust {
-    pub fn new(secrets: Secrets, versions: Versions) -> io::Result<Trust> {
-        let supports_proofs = versions.newest >= PROOF_VERSION;
-        let Secrets { configured, optional, directory } =
-            if supports_proofs { secrets } else { Secrets::default() };
+    pub fn new(Secrets { configured, optional, directory }: Secrets) -> io::Result<Trust> {
         let agreed = directory.as_deref().map(Secret::load).transpose()?.flatten();
         let is_stored = agreed.is_some();
         let shared = SharedSecrets::default();
         shared.set(&configured, agreed.as_ref());
         let known = RefCell::new(TrustState { agreed, is_stored, unconfirmed: VecDeque::new() });
-        Ok(Trust { supports_proofs, configured, optional, directory, known, shared, changed: Notify::new() })
-    }
-
-    /// Returns whether this server supports proofs. False when it emulates an older release.
-    pub(crate) fn supports_proofs(&self) -> bool {
-        self.supports_proofs
+        Ok(Trust { configured, optional, directory, known, shared, changed: Notify::new() })
     }
 
     /// Returns whether peers must prove a secret.
@@ -269,7 +258,7 @@ mod tests {
     fn wanting() -> (tempfile::TempDir, Trust) {
         let dir = tempfile::tempdir().unwrap();
         let secrets = Secrets { directory: Some(dir.path().to_owned()), ..Secrets::default() };
-        (dir, Trust::new(secrets, crate::PROTOCOL).unwrap())
+        (dir, Trust::new(secrets).unwrap())
     }
 
     fn secrets<const N: usize>(numbers: [u8; N]) -> [Secret; N] {

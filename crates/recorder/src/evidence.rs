@@ -103,8 +103,7 @@ pub enum ProxyVerdict {
 }
 
 impl ProxyVerdict {
-    /// Position of the code in the byte of the close reason. Release 0.3.0 would lose the close reason, so it gets evidence
-    /// [without the code](Evidence::without_verdict).
+    /// Position of the code in the byte of the close reason.
     const SHIFT: u8 = 6;
 
     /// Returns the name in session records.
@@ -146,13 +145,6 @@ impl Evidence {
     pub fn peer(&self) -> Option<SocketAddr> {
         let address = Ipv6Addr::from(self.address);
         (!address.is_unspecified()).then(|| SocketAddr::new(address.to_canonical(), self.port))
-    }
-
-    /// Returns the evidence that release 0.3.0 can read.
-    #[must_use]
-    pub fn without_verdict(self) -> Evidence {
-        let host_answers = self.host_answers.filter(|_| self.proxy == ProxyVerdict::NotAtFault);
-        Evidence { proxy: ProxyVerdict::NotAtFault, host_answers, ..self }
     }
 
     /// Appends the encoding, which is the same in the log, in peer frames and in the sessions file.

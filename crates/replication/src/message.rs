@@ -71,11 +71,6 @@ impl PeerMessage {
         number.first_chunk().copied().map(u64::from_be_bytes)
     }
 
-    /// Whether this is a receipt for entries that are not durable yet. Leaders before 0.4.0 must not receive it.
-    pub fn is_receipt(&self) -> bool {
-        crate::flow::is_receipt(&self.0)
-    }
-
     /// Whether an encoded message carries a part of the log, or must stay behind those that do.
     pub fn is_bulk(encoded: &[u8]) -> bool {
         use MessageType::{MsgAppend, MsgSnapshot, MsgTimeoutNow};

@@ -63,7 +63,7 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
         }
         Oversize::Unreported(_) => {
             "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member has not reported \
-             its memory: start it, upgrade it, or remove it"
+             its memory: start it or remove it"
         }
         Oversize::Memory(_) => {
             "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member lacks the \

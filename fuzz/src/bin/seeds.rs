@@ -328,7 +328,6 @@ fn peers(seeds: &mut Seeds) -> io::Result<()> {
         PeerFrame::Usage(Vec::new()),
         PeerFrame::Waits(Vec::new()),
         PeerFrame::Watched(Vec::new()),
-        PeerFrame::Obsolete,
         PeerFrame::EditedLines(
             [(1.into(), ostler_types::member::ServerSpec::parse("a:1:2;3").unwrap())].into(),
         ),

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use ostler_diagnosis::events::Sample;
 use ostler_platform::clock;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::exchange::synchronize;
 use super::journal::History;
 use crate::metrics::sampler::{EVERY_MS, aligned};
-use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
+use crate::peer_query::{NoAnswer, others};
 
 /// The period that is kept.
 const KEPT_MS: i64 = 600_000;
@@ -32,8 +32,8 @@ pub(crate) fn sample(history: &History, now_ms: i64) {
 }
 
 /// The points of one server, oldest first.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Series {
+#[derive(Serialize)]
+struct Series {
     server: i64,
     until_ms: i64,
     received_per_s: Vec<Option<f64>>,
@@ -49,17 +49,6 @@ fn samples(history: &History) -> Samples {
 }
 
 impl Series {
-    /// Returns this server's points for a peer that keeps no journal, and cannot read a gap in `connections`.
-    pub(crate) fn own(history: &History) -> Series {
-        let (server, samples) = (history.server.server_id(), samples(history));
-        let until_ms = aligned(clock::wall_ms() - SAMPLED_MS);
-        let from_ms =
-            (aligned(history.server.metrics.started_ms()) + EVERY_MS).max(until_ms - KEPT_MS + EVERY_MS);
-        let mut series = Series::of(server, &samples, from_ms, until_ms);
-        series.connections.iter_mut().for_each(|count| *count = count.or(Some(0)));
-        series
-    }
-
     fn of(server: i64, samples: &Samples, from_ms: i64, until_ms: i64) -> Series {
         let points =
             || (from_ms..=until_ms).step_by(EVERY_MS as usize).map(|at_ms| samples.get(&(server, at_ms)));
@@ -71,22 +60,6 @@ impl Series {
             latency_avg_ms: points().map(|point| point?.latency_avg_ms).collect(),
             connections: points().map(|point| Some(point?.connections)).collect(),
         }
-    }
-
-    /// Returns the points, moved to multiples of the interval.
-    fn samples(&self) -> impl Iterator<Item = Sample> {
-        let point = |(age, (index, connections)): (usize, (usize, &Option<u64>))| {
-            let value = |values: &[Option<f64>]| values.get(index).copied().flatten();
-            Some(Sample {
-                server: self.server,
-                at_ms: aligned(self.until_ms.max(0)) - age as i64 * EVERY_MS,
-                received_per_s: value(&self.received_per_s),
-                transactions_per_s: value(&self.transactions_per_s),
-                latency_avg_ms: value(&self.latency_avg_ms),
-                connections: (*connections)?,
-            })
-        };
-        self.connections.iter().enumerate().rev().enumerate().filter_map(point)
     }
 }
 
@@ -100,14 +73,8 @@ pub(crate) struct Charts {
 impl Charts {
     pub(crate) fn gather(history: &History) -> Charts {
         let until_ms = aligned(clock::wall_ms() - SAMPLED_MS);
-        let mut no_answer = synchronize(history);
-        let (mut samples, peers, older) = (samples(history), others(&history.server), history.older_peers());
-        let older: Vec<_> = peers.iter().copied().filter(|peer| older.contains(&peer.get())).collect();
-        for (server, reply) in query_each::<Series>(&history.server, &older, &PeerQuery::History) {
-            let Ok(series) = reply else { continue };
-            samples.extend(series.samples().map(|sample| ((server, sample.at_ms), sample)));
-            no_answer.retain(|silent| silent.server != server);
-        }
+        let no_answer = synchronize(history);
+        let (samples, peers) = (samples(history), others(&history.server));
         let first_ms = samples.keys().map(|&(_, at_ms)| at_ms).min().unwrap_or(until_ms + EVERY_MS);
         let from_ms = aligned(first_ms.max(until_ms - KEPT_MS + EVERY_MS));
         // A server that has left the ensemble stays in the charts of its time.
@@ -147,10 +114,5 @@ mod tests {
         let series = Series::of(1, &samples, 2_000, 12_000);
         assert_eq!(series.received_per_s, [Some(10.0), Some(10.0), None, Some(10.0), None, None]);
         assert_eq!(series.connections, [Some(3), Some(3), None, Some(3), Some(3), None]);
-
-        // A release without a journal does not align its points.
-        let theirs = Series { until_ms: 12_345, ..series.clone() };
-        let samples = theirs.samples().map(|point| ((1, point.at_ms), point)).collect();
-        assert_eq!(Series::of(1, &samples, 2_000, 12_000), series);
     }
 }

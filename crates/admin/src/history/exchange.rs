@@ -41,12 +41,6 @@ pub(crate) fn pull(history: &History) -> Vec<NoAnswer> {
     let old = std::mem::take(&mut *exchange);
     let mut no_answer = Vec::new();
     for (server, outcome) in outcomes {
-        let is_older = match &outcome {
-            Err(Failure::Unsupported | Failure::Ask(AskError::Older(_))) => true,
-            Err(Failure::Stopping | Failure::NoMemory | Failure::Ask(_)) => old.older.contains(&server),
-            Ok(_) => false,
-        };
-        exchange.older.extend(is_older.then_some(server));
         let mut answered_ms = asked_ms;
         if matches!(outcome, Err(Failure::Ask(AskError::Late(_) | AskError::Failed { .. }))) {
             answered_ms = old.answered_ms.get(&server).copied().unwrap_or(asked_ms);
@@ -78,14 +72,12 @@ pub(crate) fn answer(cursors: &[Cursor], history: &History) -> Changes {
     Changes { cursor: Cursor { server, run_ms, changes: journal.changes() }, update }
 }
 
-/// Sends an update to all responsive peers that keep a journal, without waiting for them.
+/// Sends an update to all responsive peers, without waiting for them.
 pub(crate) fn announce(update: Update, history: &History) -> Vec<Asked> {
     let mut peers = others(&history.server);
     {
         let exchange = history.exchange.lock();
-        peers.retain(|peer| {
-            !exchange.silent.contains_key(&peer.get()) && !exchange.older.contains(&peer.get())
-        });
+        peers.retain(|peer| !exchange.silent.contains_key(&peer.get()));
     }
     let asked = send(&history.server, &peers, &PeerQuery::Announce(update), ANNOUNCEMENT_TIMEOUT);
     asked.into_iter().map(|(_, asked)| asked).collect()

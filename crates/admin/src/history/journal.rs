@@ -1,6 +1,6 @@
 //! The journal, and the state of its sources.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -31,8 +31,6 @@ pub(super) struct Exchange {
     pub(super) answered_ms: BTreeMap<i64, i64>,
     /// Peers whose last query failed despite a link, with the time of their last reply. A frozen process keeps its links.
     pub(super) silent: BTreeMap<i64, i64>,
-    /// Peers whose release keeps no journal.
-    pub(super) older: BTreeSet<i64>,
     /// The term in which the last completed exchange began.
     pub(super) term: Option<Term>,
 }
@@ -63,10 +61,5 @@ impl History {
     /// Returns the time of this server's last reading. Judged by a later time, a stall would look like a lost quorum.
     pub(crate) fn now_ms(&self) -> i64 {
         self.observer.lock().as_ref().map_or_else(clock::wall_ms, Observer::now_ms)
-    }
-
-    /// Returns the ids of the peers whose release keeps no history.
-    pub(super) fn older_peers(&self) -> Vec<i64> {
-        self.exchange.lock().older.iter().copied().collect()
     }
 }

@@ -10,7 +10,7 @@ use ostler_engine::parse_session;
 use ostler_peers::AskError;
 use ostler_platform::clock;
 use ostler_tree::Owner;
-use ostler_types::{ServerId, SessionId, Zxid};
+use ostler_types::{SessionId, Zxid};
 
 use super::journal::{History, Recorded};
 use crate::handle::ServerHandle;
@@ -32,18 +32,10 @@ const SETTLED_MS: i64 = 3_000;
 const PAUSE_FACTOR: u32 = 50;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// Whether this server writes the losses. That is the leader, or the lowest id if the leader's release keeps no history.
+/// Whether this server writes the losses.
 fn is_writer(history: &History) -> bool {
-    let (server, status) = (&history.server, history.server.metrics.status());
-    if !status.serving || !history.is_current() {
-        return false;
-    }
-    let older = history.older_peers();
-    let is_older = |leader| older.contains(&leader);
-    let leaves_it = |peer: &ServerId| is_older(peer.get()) || peer.get() > server.server_id();
-    status.is_leader
-        || (status.leader.and_then(|node| server.state.server_of(node)).is_some_and(|id| is_older(id.get()))
-            && server.peers().is_some_and(|peers| peers.connected().iter().all(leaves_it)))
+    let status = history.server.metrics.status();
+    status.is_leader && status.serving && history.is_current()
 }
 
 /// Adds the new losses to the journal, if this server is the writer. Returns whether it has done so.

@@ -21,10 +21,7 @@ pub(super) fn read(history: &History) -> Reading {
     let member = |(id, member): (ServerId, &ostler_tree::Member)| {
         (id.get(), Member { line: member.spec.to_string(), node: member.node.map(|node| node.0) })
     };
-    let (silent, has_older_peers) = {
-        let exchange = history.exchange.lock();
-        (exchange.silent.clone(), !exchange.older.is_empty())
-    };
+    let silent = history.exchange.lock().silent.clone();
     // A removed server has lost its links and its quorum on purpose.
     let members = membership.by_id(&membership.members).into_iter().filter(|_| !status.removed);
     let faults = server.resources.faults();
@@ -33,10 +30,10 @@ pub(super) fn read(history: &History) -> Reading {
         clock_offset_ms: now_ms - now.get() as i64,
         // Before the first contact and after a removal, the time is at the beginning of the clock.
         contact_ms: Some(wall_ms(status.contact)).filter(|&at_ms| at_ms >= server.metrics.started_ms()),
-        witnesses: match has_older_peers {
-            _ if membership.members.len() < 2 || status.removed => Witnesses::Standalone,
-            true => Witnesses::Some,
-            false => Witnesses::All,
+        witnesses: if membership.members.len() < 2 || status.removed {
+            Witnesses::Standalone
+        } else {
+            Witnesses::All
         },
         leader: status.leader.and_then(|node| Some((server.state.server_of(node)?.get(), status.term.0))),
         leading_since_ms: status.leading_since.map(wall_ms),

@@ -85,9 +85,7 @@ impl Round {
                     }
                     round.answers.insert(other, answer);
                 }
-                Err(
-                    Failure::Unsupported | Failure::NoMemory | Failure::Ask(ostler_peers::AskError::Older(_)),
-                ) => {}
+                Err(Failure::Unsupported | Failure::NoMemory) => {}
                 Err(Failure::Stopping | Failure::Ask(_)) => round.unreachable.push(other),
             }
         }

@@ -13,11 +13,7 @@ use crate::demand::Demand;
 pub(crate) enum PeerQuery {
     /// The server's status.
     Account,
-    /// The server's recent metrics.
-    History,
-    /// The server's whole session list, for releases before 0.6.0.
-    Sessions,
-    /// A part of that list, in the order of ids. It is shorter if the server lacks the memory.
+    /// A part of the server's session list, in the order of ids. It is shorter if the server lacks the memory.
     SessionsFrom { first: i64, limit: usize },
     /// The server's record of one session.
     Session(String),
@@ -54,11 +50,10 @@ pub(crate) enum PeerQuery {
 impl PeerQuery {
     pub(crate) fn demand(&self) -> Demand {
         match self {
-            PeerQuery::Sessions | PeerQuery::Losses => Demand::OwnRecords,
+            PeerQuery::Losses => Demand::OwnRecords,
             PeerQuery::Hot | PeerQuery::Connections => Demand::Connections,
             PeerQuery::Watchers(path) => Demand::Watchers(path.len()),
             PeerQuery::Account
-            | PeerQuery::History
             | PeerQuery::Session(_)
             | PeerQuery::Load
             | PeerQuery::Journal(_)

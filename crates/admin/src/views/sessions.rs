@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::demand::{Demand, RECORD_BYTES};
 use crate::handle::ServerHandle;
-use crate::peer_query::{Failure, NoAnswer, PeerQuery, others, query_each};
+use crate::peer_query::{NoAnswer, PeerQuery, others, query_each};
 use crate::state_reader::QueryError;
 
 /// Number of sessions visited per lock acquisition.
@@ -119,12 +119,9 @@ fn scan(
     // The allowance is for sessions that are opened meanwhile, or that this server has missed.
     let bytes = permit.take_up_to(server.bytes_of(Demand::AllRecords) + (1 << 20));
     let limit = ((bytes / RECORD_BYTES) as usize / (peers.len() + 1)).max(1);
-    // Releases before 0.6.0 send only their whole list.
-    let mut whole_lists: Vec<Listed> = Vec::new();
     let mut next = Some(i64::MIN);
     while let Some(first) = next {
         let mut parts = vec![ServerSessions::gather(first, limit, server)?];
-        let (mut earlier, mut failures) = (Vec::new(), Vec::new());
         let replies = query_each(server, &peers, &PeerQuery::SessionsFrom { first, limit });
         for (peer, (server, reply)) in std::mem::take(&mut peers).into_iter().zip(replies) {
             match reply {
@@ -132,22 +129,9 @@ fn scan(
                     parts.push(part);
                     peers.push(peer);
                 }
-                Err(Failure::Unsupported) => earlier.push(peer),
-                Err(failure) => failures.push((server, failure)),
+                Err(failure) => no_answer.push(NoAnswer { server, error: failure.to_string() }),
             }
         }
-        let for_lists = server.permit();
-        for_lists.take(server.bytes_of(Demand::OwnRecords) * earlier.len() as u64)?;
-        for (server, reply) in query_each::<Vec<Listed>>(server, &earlier, &PeerQuery::Sessions) {
-            match reply {
-                Ok(list) => whole_lists.extend(list.into_iter().filter(|listed| id_of(listed) >= first)),
-                Err(failure) => failures.push((server, failure)),
-            }
-        }
-        drop(for_lists);
-        no_answer.extend(
-            failures.into_iter().map(|(server, failure)| NoAnswer { server, error: failure.to_string() }),
-        );
 
         // Only the range that all parts cover is complete.
         next = parts.iter().filter_map(|part| part.next).filter(|&next| next > first).min();
@@ -155,7 +139,7 @@ fn scan(
         let own: HashSet<i64> =
             parts[0].sessions.iter().filter(|listed| has_deleted(listed)).map(id_of).collect();
         let covered = parts.into_iter().flat_map(|part| part.sessions).filter(is_covered);
-        for listed in merge(covered.chain(whole_lists.extract_if(.., |listed| is_covered(listed)))) {
+        for listed in merge(covered) {
             let has_deleted_here = own.contains(&id_of(&listed));
             visit(listed, has_deleted_here)?;
         }

@@ -93,7 +93,6 @@ async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -
         sample.refresh(access, time_limit).await;
         sample = Sample::new(sample.answers, sample.stopped);
         settle(access, &mut sample, time_limit).await;
-        sample.read_older_links(access, time_limit).await;
     }
     if verdict::reasons(&sample).is_empty() {
         sample.reports = rehearsal::run(access, &sample, time_limit).await;

@@ -84,7 +84,7 @@ pub(super) enum Fact {
 pub enum Witnesses {
     #[default]
     All,
-    /// Some members run a release that keeps no history.
+    /// Some members ran a release that kept no history. Stored journals may have this value.
     Some,
     /// There is no ensemble.
     Standalone,

@@ -26,8 +26,7 @@ impl AddressBook {
     pub fn check_peer(&mut self, peer: &Introduction, state: &State) -> Result<(), Objection> {
         if self.is_outdated_by(peer, state) {
             // Any other caller may be a copy with a wrong line.
-            let is_evidence = peer.is_listed || !peer.supports_relocation;
-            return Err(if is_evidence {
+            return Err(if peer.is_listed {
                 self.yield_to(peer, Conflict::NewerMembership)
             } else {
                 Objection::OtherHistory
@@ -144,7 +143,7 @@ impl AddressBook {
         let is_stranger = self.is_stranger(&peer.lines, self.own);
         let stored = Vec::from_iter(self.stored.addresses(peer.server));
         let is_later = !is_trusted || peer.claim.is_none_or(|claim| claim.version > self.stored.version());
-        if is_later && (peer.is_listed || !peer.supports_relocation) {
+        if is_later && peer.is_listed {
             // Within a deployment, this server may have missed a change of all other members, or of all ports.
             let has_stayed = stored.is_empty() || addresses.iter().all(|it| it.has_host_of(&stored));
             return !is_stranger || is_trusted && peer.deployment == deployment && has_stayed;
@@ -175,7 +174,7 @@ impl AddressBook {
         let is_older =
             peer.claim.is_some_and(|it| Zxid::ZERO < it.version && it.version < self.stored.version());
         self.is_trusted()
-            && (peer.is_trusted || !peer.supports_relocation)
+            && peer.is_trusted
             && is_older
             && self.stored.lines.get(&peer.server).is_some_and(has_address)
             && !address.has_host_of(&stored)

@@ -61,10 +61,8 @@ pub struct Introduction {
     pub incarnation: u64,
     /// The voters in its file, and its own line.
     pub lines: ServerLines,
-    /// `None` before release 0.6.
+    /// `None` from an uninitialized server.
     pub claim: Option<MembershipClaim>,
-    /// Whether its release makes the following statements.
-    pub supports_relocation: bool,
     pub deployment: Deployment,
     /// Whether it trusts its stored addresses.
     pub is_trusted: bool,

@@ -63,9 +63,4 @@ impl Links {
     pub(super) fn outbound(&self, server: ServerId) -> Option<&QuorumAddress> {
         self.outbound.get(&server).filter(|link| !link.is_offered).map(|link| &link.address)
     }
-
-    /// A server of an earlier release counts also while its link is down, because it may only be restarting.
-    pub(super) fn support_relocation(&self, is_member: impl Fn(ServerId) -> bool) -> bool {
-        self.inbound.values().all(|caller| caller.supports_relocation || !is_member(caller.server))
-    }
 }

@@ -33,9 +33,7 @@ impl AddressBook {
         if !Quorum::holds(&self.stored.voters, is_linked) {
             return Verdict::Wait;
         }
-        if !self.links.support_relocation(|server| self.stored.has(server)) {
-            return Verdict::Serve;
-        }
+
         if !has_waited && !self.stored.lines.keys().all(is_linked) {
             return Verdict::Wait;
         }
@@ -66,7 +64,6 @@ impl AddressBook {
     pub(crate) fn reached_elsewhere(&self) -> Option<ServerLines> {
         let has_moved = self.stored.voters.iter().eq([&self.own])
             && self.links.callers().next().is_some()
-            && self.links.support_relocation(|server| self.stored.has(server))
             && !self.is_reached_at_stored_address();
         Some([(self.own, self.line_in_use(self.own).filter(|_| has_moved)?)].into())
     }

@@ -51,7 +51,6 @@ fn peer(server: u8, file: &str) -> Introduction {
         incarnation: 5,
         lines: lines(file),
         claim: Some(MembershipClaim { version: state("a").membership().version, is_voter: true }),
-        supports_relocation: true,
         deployment: Deployment::default(),
         is_trusted: false,
         dialed: QuorumAddress::all(&lines(file)[&1.into()]).next(),
@@ -110,19 +109,11 @@ fn a_leader_at_new_addresses_stores_those_of_its_links() {
 }
 
 #[test]
-fn a_leader_serves_without_a_relocation_at_the_stored_addresses_or_beside_an_older_release() {
+fn a_leader_serves_without_a_relocation_at_the_stored_addresses() {
     let mut mistyped = book("a b z", "a b c");
     link(&mut mistyped, peer(2, "a b c"));
     assert_eq!(mistyped.judge_election(false), Verdict::Serve);
     assert_eq!(targets(&mut mistyped), "b c,z");
-
-    let mut mixed = book("x y z", "a b c");
-    link(&mut mixed, Introduction { supports_relocation: false, ..peer(2, "x y z") });
-    assert_eq!(mixed.judge_election(true), Verdict::Serve);
-    assert_eq!(targets(&mut mixed), "y z");
-    mixed.lost(2.into());
-    link(&mut mixed, peer(3, "x y z"));
-    assert_eq!(mixed.judge_election(true), Verdict::Serve, "it may only be restarting");
 }
 
 #[test]

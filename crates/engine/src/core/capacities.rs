@@ -10,7 +10,7 @@ use ostler_types::time::{Millis, MonoTime};
 
 use super::effects::Effects;
 use super::peers::Peers;
-use crate::peer::{CAPACITY_VERSION, PeerFrame};
+use crate::peer::PeerFrame;
 
 /// Reports are rounded down to a multiple of this, so that small changes cause none.
 const STEP_BYTES: u64 = 4 << 20;
@@ -30,15 +30,13 @@ impl Capacities {
         let bytes = bytes - bytes % STEP_BYTES;
         if self.own.is_none_or(|(reported, at)| reported != bytes || now.since(at) >= REPEAT_MS) {
             self.own = Some((bytes, now));
-            effects.broadcast(peers.up_with(CAPACITY_VERSION), &PeerFrame::Capacity(bytes));
+            effects.broadcast(peers.nodes_up(), &PeerFrame::Capacity(bytes));
         }
     }
 
-    /// Repeats the report on a new link. That of the other server may have arrived already, and is void only after a downgrade.
-    pub(super) fn linked(&mut self, node: NodeId, peers: &Peers, effects: &mut Effects) {
-        if !peers.is_up_with(node, CAPACITY_VERSION) {
-            self.others.remove(&node);
-        } else if let Some((bytes, _)) = self.own {
+    /// Repeats the report on a new link. That of the other server may have arrived already, so it is kept.
+    pub(super) fn linked(&self, node: NodeId, effects: &mut Effects) {
+        if let Some((bytes, _)) = self.own {
             effects.broadcast([node].into_iter(), &PeerFrame::Capacity(bytes));
         }
     }

@@ -21,8 +21,7 @@ use smallvec::SmallVec;
 use super::effects::{CoreNotice, Effects};
 use super::peers::Peers;
 use super::role::Leadership;
-use crate::SharedState;
-use crate::peer::{PeerFrame, TIME_REPORT_VERSION};
+use crate::peer::PeerFrame;
 use crate::stalls::Stall;
 use alarm::ClockAlarm;
 
@@ -49,7 +48,7 @@ pub(super) struct LogClock {
     /// Wall time of the newest known entry, or of this server's election, and the monotonic time at that moment.
     newest_ms: i64,
     newest_at: MonoTime,
-    /// Whether entries carry the witnessed time. Once set, every member can read it.
+    /// Whether an entry has carried the witnessed time. A new or imported state has none, nor has that of release 0.1.0.
     has_begun: bool,
     /// For each node: the offset of its wall clock from this server's monotonic clock, and the time of its report.
     others: BTreeMap<NodeId, (i64, MonoTime)>,
@@ -173,9 +172,9 @@ impl LogClock {
         known >= majority && may_agree < majority
     }
 
-    /// Records the timestamp of a new entry. `begins` is set for the first entry that carries the witnessed time.
-    fn stamped(&mut self, stamp: Moment, begins: bool, now: MonoTime) {
-        if begins {
+    /// Records the timestamp of a new entry.
+    pub(super) fn stamp_entry(&mut self, stamp: Moment, now: MonoTime) {
+        if !self.has_begun {
             (self.has_begun, self.witnessed_ms, self.at) = (true, stamp.witnessed_ms, now);
         }
         (self.newest_ms, self.newest_at) = (stamp.time_ms, now);
@@ -195,7 +194,7 @@ impl LogClock {
         effects: &mut Effects,
     ) -> Moment {
         self.next_check = now + CHECK_INTERVAL_MS;
-        let can_report = |node| node == peers.own() || peers.is_up_with(node, TIME_REPORT_VERSION);
+        let can_report = |node| peers.is_own_or_up(node);
         let (time, off_ms) = self.choose_time(now, wall_ms, peers.voters(), can_report);
         // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
         if off_ms.saturating_abs() <= MAX_SKEW_MS / 2 {
@@ -208,24 +207,6 @@ impl LogClock {
             effects.notice(CoreNotice::ClockAlarm(off_ms));
         }
         time
-    }
-
-    /// Records the timestamp of a new entry, and returns the witnessed time if the entry must carry it. Every member
-    /// must be able to read such entries, so the first is written only after all have shown a recent enough protocol
-    /// version.
-    pub(super) fn stamp_entry(
-        &mut self,
-        stamp: Moment,
-        state: &SharedState,
-        peers: &Peers,
-        now: MonoTime,
-    ) -> Option<i64> {
-        let can_all_read = || peers.other_nodes().all(|node| peers.supports(node, TIME_REPORT_VERSION));
-        // A joining server is not a node yet, and may run an older release.
-        let is_changing = || state.read().membership().pending.is_some();
-        let begins = !self.has_begun && can_all_read() && !is_changing();
-        self.stamped(stamp, begins, now);
-        self.has_begun.then_some(stamp.witnessed_ms)
     }
 
     /// Records another server's clock report.
@@ -258,7 +239,7 @@ impl LogClock {
     fn note_time(&mut self, term: Term, now: MonoTime, wall_ms: i64, peers: &Peers, effects: &mut Effects) {
         if self.noted_in.replace(term) != Some(term) {
             let time = self.log_time(now, wall_ms, peers, effects);
-            self.stamped(time, false, now);
+            (self.newest_ms, self.newest_at) = (time.time_ms, now);
         }
     }
 
@@ -292,10 +273,7 @@ impl LogClock {
         self.last_report = Some((leadership, now, ahead_ms));
         let listeners =
             leadership.leader.as_ref().map_or(peers.voters(), std::slice::from_ref).iter().copied();
-        effects.broadcast(
-            listeners.filter(|&node| peers.is_up_with(node, TIME_REPORT_VERSION)),
-            &PeerFrame::Time { wall_ms },
-        );
+        effects.broadcast(listeners.filter(|&node| peers.is_up(node)), &PeerFrame::Time { wall_ms });
     }
 }
 
@@ -309,7 +287,7 @@ mod tests {
     /// The clock of a server that became leader and stamped an entry at time 1,000.
     fn clock(others: &[(u64, i64)]) -> LogClock {
         let mut clock = LogClock::new(&State::new(), MonoTime(1_000));
-        clock.stamped(Moment { time_ms: WALL_MS, witnessed_ms: 0 }, true, MonoTime(1_000));
+        clock.stamp_entry(Moment { time_ms: WALL_MS, witnessed_ms: 0 }, MonoTime(1_000));
         for &(node, ahead_ms) in others {
             clock.others.insert(NodeId(node), (WALL_MS - 1_000 + ahead_ms, MonoTime(1_000)));
         }

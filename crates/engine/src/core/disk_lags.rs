@@ -93,29 +93,16 @@ impl DiskLags {
             && since_election < FIRST_ANSWER_MS
     }
 
-    pub(super) fn fault(
-        &self,
-        member: &MemberService,
-        membership: &Membership,
-        view: &View<'_>,
-        now: MonoTime,
-    ) -> Option<Fault> {
+    pub(super) fn fault(&self, member: &MemberService, membership: &Membership) -> Option<Fault> {
         let MemberService { server, node, votes, presence, report, .. } = member;
-        let is_reachable = match presence {
-            Presence::Reporting => true,
-            // Its release sends nothing to a follower.
-            Presence::Older => !view.replicator.is_leader() || view.peers.is_heard(*node, now),
-            Presence::Silent | Presence::Unreachable => false,
-        };
-        let report = (*presence == Presence::Reporting).then_some(report);
         let configured = membership.slot_of(*server).and_then(|slot| membership.members.get(&slot));
         Some(match self.disks.get(node) {
-            _ if !is_reachable => Fault::Unreachable,
+            _ if *presence != Presence::Reporting => Fault::Unreachable,
             _ if !votes && configured.is_some_and(|member| member.spec.votes()) => Fault::Joining,
             Some(Lag::FallenBehind(_)) => Fault::Lagging,
-            _ if report.is_some_and(|report| !report.is_serving) => Fault::NotServing,
+            _ if !report.is_serving => Fault::NotServing,
             Some(Lag::CatchingUp) => Fault::Lagging,
-            _ if report.is_some_and(|report| report.times.fsync_age >= HUNG_DISK_MS) => Fault::Lagging,
+            _ if report.times.fsync_age >= HUNG_DISK_MS => Fault::Lagging,
             _ => return None,
         })
     }

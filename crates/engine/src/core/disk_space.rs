@@ -14,7 +14,7 @@ use super::effects::Effects;
 use super::peers::Peers;
 use super::shortage::Shortage;
 use crate::Lease;
-use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
+use crate::peer::PeerFrame;
 
 /// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.
 const DRAIN_AFTER_MS: Millis = Millis(2_000);
@@ -66,19 +66,18 @@ impl DiskSpace {
         now: MonoTime,
     ) -> Option<bool> {
         if self.shortage.should_report(is_full, now) {
-            effects.broadcast(peers.up_with(DISK_REPORT_VERSION), &PeerFrame::Disk { is_full });
+            effects.broadcast(peers.nodes_up(), &PeerFrame::Disk { is_full });
         }
         let (voters, is_blocked) = (peers.voters(), is_full || backlog.has_pressure);
         let is_reported = |node: NodeId| self.shortage.is_reported_by(node, now);
-        let has_quorum = |oldest_version: u16, has_own_space: bool| {
-            let has_space = |node| peers.is_up_with(node, oldest_version) && !is_reported(node);
+        let has_quorum = |has_own_space: bool| {
+            let has_space = |node| peers.is_up(node) && !is_reported(node);
             Quorum::holds(voters, |&node| if node == peers.own() { has_own_space } else { has_space(node) })
         };
-        // Earlier releases do not report their disk space. They cause neither draining nor refused writes.
-        let has_space_elsewhere = has_quorum(DISK_REPORT_VERSION, false);
+        let has_space_elsewhere = has_quorum(false);
         let is_full_alone = is_blocked && has_space_elsewhere;
         let full_voter =
-            voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0, !is_blocked));
+            voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(!is_blocked));
 
         self.full_voter_in_quorum = full_voter;
         self.full_alone_since = is_full_alone.then(|| self.full_alone_since.unwrap_or(now));

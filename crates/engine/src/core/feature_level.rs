@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * The level never decreases, because its features may be in use.
-//! * It is raised here only to one that every connected member supports, while those include a majority of the voters.
+//! * It is raised here only once every member has had a link to this server. Bounded counters need only links to a majority.
 
 use ostler_tree::{Command, Settings, State};
 use ostler_types::NodeId;
@@ -15,7 +15,6 @@ use super::settings::CoreSettings;
 use super::view::View;
 use crate::codec::batch::BatchBuilder;
 use crate::codec::command::{AuthCache, failing_write};
-use crate::peer::oldest_version_for;
 use crate::service::MissingLevels;
 
 /// A new leader reports no missing level for this long, in which the other servers of a new ensemble connect.
@@ -80,12 +79,8 @@ fn missing(
 
 /// Returns the members that keep this level from being set.
 fn awaited(level: u32, peers: &Peers) -> impl Iterator<Item = NodeId> {
-    let version = oldest_version_for(level);
-    // Locks depend on this level. An absent server that returns with an earlier release is refused until it is upgraded.
-    let has_quorum =
-        || Quorum::holds(peers.voters(), |&node| node == peers.own() || peers.is_up_with(node, version));
-    let skips_absent = level == Settings::BOUNDED_COUNTERS && has_quorum();
-    peers
-        .other_nodes()
-        .filter(move |&node| !peers.supports(node, version) && (peers.is_up(node) || !skips_absent))
+    // Locks depend on this level.
+    let skips_absent = level == Settings::BOUNDED_COUNTERS
+        && Quorum::holds(peers.voters(), |&node| peers.is_own_or_up(node));
+    peers.other_nodes().filter(move |&node| !peers.has_linked(node) && !skips_absent)
 }

@@ -13,7 +13,7 @@ use ostler_types::{Generation, SessionId, Slot};
 use super::effects::Effects;
 use super::view::View;
 use crate::evidence::{Findings, SessionEvidence};
-use crate::peer::{EVIDENCE_VERSION, PeerFrame, VERDICTS_VERSION};
+use crate::peer::PeerFrame;
 use crate::{Evidence, Finding};
 
 /// Minimum interval between two frames.
@@ -96,7 +96,6 @@ impl SharedFindings {
             return;
         }
         let state = view.replica.state().read();
-        self.all.are_verdicts_logged = all_read_verdicts(&state, view);
         if must_inherit {
             // This process has not attached a session yet, so these were attached by an earlier one.
             self.has_inherited = true;
@@ -213,27 +212,9 @@ impl SharedFindings {
     }
 }
 
-/// A member that has not been linked since this server started may run an earlier release.
-fn all_read_verdicts(state: &State, view: &View<'_>) -> bool {
-    let membership = state.membership();
-    membership.members.keys().filter(|&&slot| slot != view.replica.slot()).all(|&slot| {
-        let links = view.peers.links().filter(|(_, link)| membership.slot_of(link.server) == Some(slot));
-        links
-            .max_by_key(|(_, link)| link.is_up)
-            .is_some_and(|(node, _)| view.peers.supports(node, VERDICTS_VERSION))
-    })
-}
-
 fn send(all: Vec<SessionEvidence>, view: &View<'_>, effects: &mut Effects) {
-    if all.is_empty() {
-        return;
-    }
-    let plain =
-        all.iter().map(|&found| SessionEvidence { evidence: found.evidence.without_verdict(), ..found });
-    let [plain, full] = [plain.collect(), all].map(|all| PeerFrame::Findings(all).encode());
-    for node in view.peers.up_with(EVIDENCE_VERSION) {
-        let frame = if view.peers.supports(node, VERDICTS_VERSION) { &full } else { &plain };
-        effects.send_encoded(node, frame.clone());
+    if !all.is_empty() {
+        effects.broadcast(view.peers.nodes_up(), &PeerFrame::Findings(all));
     }
 }
 

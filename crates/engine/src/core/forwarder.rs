@@ -3,13 +3,13 @@
 //! Invariant: all pending commands are sent again whenever the leader may have lost one: under another leader, in another term, or
 //! after a change of the link (invariant 6).
 
-use ostler_fairness::{SessionWork, Ticket, Tickets};
+use ostler_fairness::Tickets;
 use ostler_types::threshold::scaled;
 use ostler_types::{NodeId, Term};
 
 use super::effects::Effects;
 use super::peers::Peers;
-use crate::peer::{FAIRNESS_VERSION, PeerFrame, SESSION_WORK_VERSION};
+use crate::peer::PeerFrame;
 use crate::replica::Replica;
 
 /// Target size of a `Forward` frame in bytes. A single run of commands may exceed it.
@@ -60,11 +60,6 @@ impl Forwarder {
         effects: &mut Effects,
     ) {
         let Some((leader, term)) = self.recipient.filter(|&(leader, _)| peers.is_up(leader)) else { return };
-        // An older leader would let its expiries overtake the handshakes in its queue.
-        let is_understood = |ticket: &Ticket| match SessionWork::of(ticket.class) {
-            Some(SessionWork::Open | SessionWork::Resume) => peers.supports(leader, SESSION_WORK_VERSION),
-            _ => peers.supports(leader, FAIRNESS_VERSION),
-        };
         // Overflowing the send queue would break the link, and break it again after every reconnect.
         let window = FORWARD_WINDOW_BYTES.min(queue_bytes / 2);
         let mut next = replica.next_to_forward(window);
@@ -73,7 +68,7 @@ impl Forwarder {
             while let Some(run) = next.take_if(|run| {
                 commands.is_empty() || commands.len() + run.commands.len() <= scaled(FORWARD_BYTES)
             }) {
-                if let Some(ticket) = run.ticket.filter(is_understood) {
+                if let Some(ticket) = run.ticket {
                     tickets.add(commands.len()..commands.len() + run.commands.len(), ticket);
                 }
                 commands.extend_from_slice(&run.commands);

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * No node is both a voter and a learner.
-//! * A link stays in the table when it goes down, so that its node's server id and release remain known.
+//! * A link stays in the table when it goes down, so that its node's server id remains known.
 //! * A new link ends its server's announcement as uninitialized.
 
 use std::collections::BTreeMap;
@@ -27,7 +27,8 @@ const SILENT_MS: Millis = Millis(3_000);
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) server: ServerId,
-    /// Version of the protocol between servers.
+    /// The negotiated version of the peer protocol.
+    #[expect(dead_code, reason = "all supported versions have the same frames")]
     pub(super) version: u16,
     pub(super) is_up: bool,
     /// Arrival time of the last frame.
@@ -140,24 +141,13 @@ impl Peers {
         self.link(node).is_some_and(|link| link.is_up && now.since(link.heard) < SILENT_MS)
     }
 
-    /// Whether the last link to a node had at least this protocol version.
-    pub(super) fn supports(&self, node: NodeId, version: u16) -> bool {
-        self.link(node).is_some_and(|link| link.version >= version)
+    /// Whether this process has had a link to a node, which may be down now.
+    pub(super) fn has_linked(&self, node: NodeId) -> bool {
+        self.links.contains_key(&node)
     }
 
-    /// Whether the link to a node is up, with at least this protocol version.
-    pub(super) fn is_up_with(&self, node: NodeId, version: u16) -> bool {
-        self.link(node).is_some_and(|link| link.is_up && link.version >= version)
-    }
-
-    /// Returns the nodes whose links are up, with at least this protocol version.
-    pub(super) fn up_with(&self, version: u16) -> impl Iterator<Item = NodeId> {
-        self.links_up().filter(move |(_, link)| link.version >= version).map(|(node, _)| node)
-    }
-
-    /// Returns the oldest protocol version among the voters and learners that have been linked.
-    pub(super) fn oldest_version(&self) -> Option<u16> {
-        self.other_nodes().filter_map(|node| Some(self.link(node)?.version)).min()
+    pub(super) fn nodes_up(&self) -> impl Iterator<Item = NodeId> {
+        self.links_up().map(|(node, _)| node)
     }
 
     /// Whether so many voters have exited that the others form no quorum.
@@ -230,13 +220,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_release_of_a_node_outlasts_its_link() {
+    fn a_node_stays_known_after_its_link_is_lost() {
         let mut peers = linked(3);
-        peers.link_up(NodeId(3), 3.into(), 7, NOW);
-        peers.link_up(NodeId(9), 9.into(), 2, NOW);
         peers.link_down(NodeId(3), false, NOW);
-        assert_eq!([7, 8].map(|version| peers.supports(NodeId(3), version)), [true, false]);
-        assert_eq!((Vec::from_iter(peers.up_with(7)), peers.oldest_version()), (vec![NodeId(2)], Some(7)));
+        assert_eq!([2, 3, 4].map(|node| peers.has_linked(NodeId(node))), [true, true, false]);
+        assert_eq!(Vec::from_iter(peers.nodes_up()), [NodeId(2)]);
     }
 
     #[test]
@@ -247,7 +235,7 @@ pub(super) mod tests {
             peers.is_quorum_stopped()
         });
         assert_eq!(after, [false, false, true, true]);
-        peers.link_up(NodeId(3), 3.into(), 1, NOW);
+        peers.link_up(NodeId(3), 3.into(), crate::peer::VERSION, NOW);
         assert!(!peers.is_quorum_stopped());
     }
 
@@ -256,7 +244,7 @@ pub(super) mod tests {
         let mut peers = linked(1);
         peers.announce_uninitialized(2.into(), NodeId(20), NOW);
         assert_eq!(peers.node_of(2.into(), NOW), Some(NodeId(20)));
-        peers.link_up(NodeId(2), 2.into(), 1, NOW);
+        peers.link_up(NodeId(2), 2.into(), crate::peer::VERSION, NOW);
         peers.link_down(NodeId(2), false, NOW);
         assert_eq!(peers.node_of(2.into(), NOW), None);
     }

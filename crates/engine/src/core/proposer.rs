@@ -46,7 +46,7 @@ impl Proposer {
         self.applied_commands = 0;
     }
 
-    /// Takes commands for the log. Those of an older release have no tickets, and keep their order as its servers require.
+    /// Takes commands for the log. Those without a ticket keep their order.
     pub(super) fn submit(
         &mut self,
         Run { ticket, commands }: Run,

@@ -22,7 +22,6 @@ use super::pending_change::abandon_pending;
 use super::relocation;
 use super::settings::CoreSettings;
 use crate::codec::command::membership_context;
-use crate::peer::LINES_VERSION;
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -268,13 +267,11 @@ fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
     if let Some(lines) = corrected {
         edits.record(peers.own(), lines, now);
     }
-    // A server of an earlier release that is down now is refused when it returns.
-    let is_understood = || peers.links_up().all(|(node, _)| peers.supports(node, LINES_VERSION));
     let completed = || {
         settings.address_book.as_ref().filter(|_| inputs.expansion.is_complete())?.lock().completed_lines()
     };
     let agreed = edits.poll_agreed(members, now).filter(|_| is_enabled);
-    let Some(lines) = agreed.or_else(completed).filter(|_| is_understood()) else {
+    let Some(lines) = agreed.or_else(completed) else {
         return Vec::new();
     };
     let voters = lines.iter().filter(|(_, line)| line.votes());

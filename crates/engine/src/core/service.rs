@@ -15,7 +15,7 @@ use super::effects::Effects;
 use super::peers::Peers;
 use super::placement::{Placement, longest_log};
 use super::view::View;
-use crate::peer::{PeerFrame, SERVICE_VERSION};
+use crate::peer::PeerFrame;
 use crate::placement::Succession;
 use crate::replica::pending::ChunkRef;
 use crate::service::{
@@ -97,8 +97,6 @@ impl Measurements {
         let last = self.links.get(&node).and_then(|peer| peer.last);
         if !peers.is_up(node) {
             Presence::Unreachable
-        } else if !peers.supports(node, SERVICE_VERSION) {
-            Presence::Older
         } else if last.is_some_and(|(_, arrival)| now.since(arrival) < REPORT_TTL_MS) {
             Presence::Reporting
         } else {
@@ -284,10 +282,7 @@ impl Measurements {
                 None => view.peers.link(node)?.server,
             };
             let member = MemberService { server, node, votes, presence, report, fault: None };
-            Some(MemberService {
-                fault: self.disk_lags.fault(&member, state.membership(), view, now),
-                ..member
-            })
+            Some(MemberService { fault: self.disk_lags.fault(&member, state.membership()), ..member })
         };
         let voters = view.peers.nodes().voters.iter().map(|&node| (node, true));
         let learners = view.peers.nodes().learners.iter().map(|&node| (node, false));
@@ -375,7 +370,7 @@ impl Measurements {
         };
         let echoes = self.reporting(view.peers, now).filter_map(echo).collect();
         let frame = ServiceFrame { clock: now, echoes, report: self.own_report(placement, view, now) };
-        effects.broadcast(view.peers.up_with(SERVICE_VERSION), &PeerFrame::Service(Box::new(frame)));
+        effects.broadcast(view.peers.nodes_up(), &PeerFrame::Service(Box::new(frame)));
     }
 
     pub(super) fn handle_report(

@@ -28,7 +28,7 @@ use super::peers::Peers;
 use super::view::View;
 use crate::FrontendId;
 use crate::leader::Leader;
-use crate::peer::{DIRECT_ACK_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
+use crate::peer::{PeerFrame, Report};
 use crate::replica::Replica;
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
@@ -358,10 +358,7 @@ impl SessionReports {
     ) {
         let View { replicator, peers, .. } = view;
         leader.expiry.numbered(server, report.number, now);
-        let sent = match report.clock {
-            Some(clock) => leader.expiry.sent_at(server, clock, now),
-            None => now,
-        };
+        let sent = leader.expiry.sent_at(server, report.clock, now);
         leader.expiry.touch_all(report.touches, sent);
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
         leader.expiry.reported(server, heard_through, now);
@@ -404,7 +401,7 @@ impl SessionReports {
         let age = |at: MonoTime| u32::try_from(now.since(at).get()).unwrap_or(u32::MAX);
         let report = Report {
             number: self.last_number,
-            clock: peers.supports(leader, REPORT_CLOCK_VERSION).then_some(now),
+            clock: now,
             heard_through_age_ms: age(heard_through),
             applied,
             checkpoint: agreement.next_to_report(replica.checkpoints()),
@@ -440,7 +437,7 @@ fn confirms_directly(node: NodeId, peers: &Peers) -> bool {
     let (pair, voters) = ([node, peers.own()], peers.voters());
     Quorum::of(voters.len()).is_met_by(pair.len())
         && pair.iter().all(|node| voters.contains(node))
-        && peers.supports(node, DIRECT_ACK_VERSION)
+        && peers.has_linked(node)
 }
 
 #[cfg(test)]

@@ -293,20 +293,20 @@ impl World {
         World::led_by_first_with(nodes, &ExpirySettings::default())
     }
 
-    /// Three nodes whose reports need confirmation rounds, as in larger ensembles.
-    fn with_rounds() -> World {
-        let mut world = World::led_by_first(3);
-        for core in &mut world.cores {
-            for node in Vec::from_iter(core.peers.other_nodes()) {
-                core.peers.link_up(
-                    node,
-                    (node.0 as u8).into(),
-                    crate::peer::DIRECT_ACK_VERSION - 1,
-                    world.now,
-                );
-            }
+    /// Node 3 has been down since nodes 1 and 2 started.
+    fn forget_third(&mut self) {
+        self.dead.insert(3);
+        for (node, other) in [(1, 2), (2, 1)] {
+            let (now, core) = (self.now, self.core(node));
+            core.peers = super::Peers::new(NodeId(node));
+            core.nodes_changed();
+            core.peers.link_up(NodeId(other), (other as u8).into(), PEER_VERSION, now);
         }
-        world
+    }
+
+    /// The smallest ensemble whose reports need confirmation rounds.
+    fn with_rounds() -> World {
+        World::led_by_first(4)
     }
 
     fn led_by_first_with(nodes: u64, expiry: &ExpirySettings) -> World {
@@ -1037,17 +1037,15 @@ fn a_server_that_missed_its_removal_is_notified_when_it_reports() {
     let mut world = World::led_by_first(3);
     let now = world.now;
     let report = PeerFrame::Report(Report { number: 1, applied: LogIndex(1), ..Report::default() });
-    for version in [PEER_VERSION, 2] {
-        world.core(1).link_up(NodeId(9), 9.into(), version, now);
-        world.core(1).frame(NodeId(9), report.encode(), now).unwrap();
-        let answers = world.core(1).take_effects();
-        let index = world.core(1).applied();
-        let expected = PeerFrame::NotMember { index }.encode();
-        let is_notified = answers.iter().any(
-            |effect| matches!(effect, CoreEffect::Send { node: NodeId(9), frame, .. } if *frame == expected),
-        );
-        assert_eq!(is_notified, version == PEER_VERSION, "to version {version}");
-    }
+    world.core(1).link_up(NodeId(9), 9.into(), PEER_VERSION, now);
+    world.core(1).frame(NodeId(9), report.encode(), now).unwrap();
+    let answers = world.core(1).take_effects();
+    let index = world.core(1).applied();
+    let expected = PeerFrame::NotMember { index }.encode();
+    let is_notified = answers.iter().any(
+        |effect| matches!(effect, CoreEffect::Send { node: NodeId(9), frame, .. } if *frame == expected),
+    );
+    assert!(is_notified);
     // The node accepts the notice only from a server with a higher applied index.
     for (beyond, is_out) in [(0, false), (1, true)] {
         let index = LogIndex(world.core(3).applied().0 + beyond);

@@ -221,7 +221,7 @@ impl Frontend {
         let is_rewritten = acl_entries::invalidate_acls(write, &self.settings.auth);
         match write {
             WriteRequest::ZooKeeper(decoded) => {
-                let any_id = names_any_id(decoded) && self.settings.ensemble.is_any_id_known();
+                let any_id = names_any_id(decoded);
                 let introduction = connection.keeper.introduction(decoded);
                 let numbered = NumberedWrite {
                     any_id,

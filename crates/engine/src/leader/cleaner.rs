@@ -14,8 +14,6 @@ use crate::codec::command::CommandBuffer;
 const ROUND_SCAN: usize = 1_000;
 /// Longest delay of the leader after which the removals that were due meanwhile are still made.
 const CATCH_UP_US: u64 = 100_000;
-/// If wall time and elapsed time drift apart by more than this, the wall clock is assumed to have jumped.
-const CLOCK_TOLERANCE_MS: i64 = 10_000;
 /// Maximum witnessed time that may go unlogged, and therefore be lost in a restart.
 const MAX_UNLOGGED_MS: i64 = 60_000;
 
@@ -50,8 +48,6 @@ pub(crate) struct Cleaner {
     candidates: VecDeque<CleanerCandidate>,
     /// Position at which the current scan continues.
     cursor: Option<CleanerCursor>,
-    /// Monotonic time and wall time at the start of the period without a clock jump.
-    clocks: Option<(MonoTime, i64)>,
 }
 
 impl Cleaner {
@@ -62,7 +58,6 @@ impl Cleaner {
             settings,
             candidates: VecDeque::new(),
             cursor: None,
-            clocks: None,
         }
     }
 
@@ -95,8 +90,6 @@ impl Cleaner {
         if self.candidates.is_empty()
             && let Some(cursor) = self.cursor.take()
         {
-            let time =
-                if state.witnessed_ms().is_some() { time } else { self.without_witness(now, time, state) };
             let mut found = Vec::new();
             self.cursor = state.cleaner_candidates(time, cursor, scaled(ROUND_SCAN), &mut found);
             self.candidates = found.into();
@@ -112,19 +105,6 @@ impl Cleaner {
             out.push_command(&Command::Clean { path: &path, czxid, mzxid });
             self.next_removal_us += spacing_us;
         }
-    }
-
-    /// Returns the time for age checks while a member's release cannot read the witnessed time. Ages are then
-    /// differences of wall time, capped at the period in which this leader has observed no clock jump.
-    fn without_witness(&mut self, now: MonoTime, time: Moment, state: &State) -> Moment {
-        let stamp_ms = time.time_ms.max(state.time_ms());
-        let (since, stamp_then_ms) = *self.clocks.get_or_insert((now, stamp_ms));
-        let steady_ms = i64::try_from((now - since).get()).unwrap_or(i64::MAX);
-        if (stamp_ms - stamp_then_ms).abs_diff(steady_ms) > CLOCK_TOLERANCE_MS.unsigned_abs() {
-            self.clocks = Some((now, stamp_ms));
-            return Moment { time_ms: stamp_ms, witnessed_ms: 0 };
-        }
-        Moment { time_ms: stamp_ms - 2 * CLOCK_TOLERANCE_MS, witnessed_ms: steady_ms }
     }
 }
 
@@ -142,9 +122,9 @@ mod tests {
     const HOUR_MS: i64 = 3_600_000;
 
     /// A state with one znode that has a TTL of one hour and was written at the start.
-    fn state(is_witnessed: bool) -> State {
+    fn state() -> State {
         let mut state = State::with_index_seed(7);
-        begin(&mut state, is_witnessed, 0, 0);
+        begin(&mut state, 0, 0);
         state.apply(
             &Command::Configure(Settings { extended_types_enabled: true, ..Settings::default() }),
             None,
@@ -189,24 +169,20 @@ mod tests {
         Moment { time_ms: WALL_MS + passed_ms, witnessed_ms: passed_ms }
     }
 
-    fn begin(state: &mut State, is_witnessed: bool, passed_ms: i64, set_ms: i64) {
+    fn begin(state: &mut State, passed_ms: i64, set_ms: i64) {
         let (index, time_ms) = (LogIndex(state.applied_index().0 + 1), WALL_MS + passed_ms + set_ms);
-        if is_witnessed {
-            state.begin_witnessed_entry(Term(1), index, Moment { time_ms, witnessed_ms: passed_ms });
-        } else {
-            state.begin_entry(Term(1), index, time_ms);
-        }
+        state.begin_witnessed_entry(Term(1), index, Moment { time_ms, witnessed_ms: passed_ms });
     }
 
     /// Minutes until the leader deletes the znode. `clock` maps elapsed minutes to the offset of its wall clock.
-    fn removed_after(is_witnessed: bool, clock: impl Fn(i64) -> i64) -> Option<i64> {
-        let mut state = state(is_witnessed);
+    fn removed_after(clock: impl Fn(i64) -> i64) -> Option<i64> {
+        let mut state = state();
         let mut cleaner = Cleaner::new(CleanerSettings::default(), MonoTime::ZERO);
         (0..400).find(|minute| {
             let (passed_ms, mut out) = (minute * 60_000, CommandBuffer::default());
             let time = Moment { time_ms: WALL_MS + passed_ms + clock(*minute), witnessed_ms: passed_ms };
             cleaner.propose_due(MonoTime(passed_ms as u64), time, &state, &mut out);
-            begin(&mut state, is_witnessed, passed_ms, clock(*minute));
+            begin(&mut state, passed_ms, clock(*minute));
             let (mut builder, mut cache) = (BatchBuilder::default(), AuthCache::default());
             builder.append(&out.take_bytes());
             for entry in builder.take(usize::MAX, 0, None) {
@@ -222,28 +198,16 @@ mod tests {
     #[test]
     fn a_znode_lasts_its_time_whatever_is_done_to_the_clock() {
         let due = Some(61);
-        assert_eq!(removed_after(true, |_| 0), due);
-        assert_eq!(
-            removed_after(true, |minute| if minute > 0 { 2 * HOUR_MS } else { 0 }),
-            due,
-            "set for good"
-        );
-        assert_eq!(
-            removed_after(true, |minute| if minute == 5 { 72 * HOUR_MS } else { 0 }),
-            due,
-            "for a moment"
-        );
-        assert_eq!(
-            removed_after(true, |minute| if minute < 5 { -2 * HOUR_MS } else { 0 }),
-            due,
-            "wrong at first"
-        );
-        assert_eq!(removed_after(true, |minute| if minute == 5 { -2 * HOUR_MS } else { 0 }), due, "set back");
+        assert_eq!(removed_after(|_| 0), due);
+        assert_eq!(removed_after(|minute| if minute > 0 { 2 * HOUR_MS } else { 0 }), due, "set for good");
+        assert_eq!(removed_after(|minute| if minute == 5 { 72 * HOUR_MS } else { 0 }), due, "for a moment");
+        assert_eq!(removed_after(|minute| if minute < 5 { -2 * HOUR_MS } else { 0 }), due, "wrong at first");
+        assert_eq!(removed_after(|minute| if minute == 5 { -2 * HOUR_MS } else { 0 }), due, "set back");
     }
 
     #[test]
     fn a_znode_that_is_due_is_found_behind_many_that_are_not() {
-        let mut state = state(true);
+        let mut state = state();
         let lasting = (0..2 * ROUND_SCAN).map(|number| (format!("/{number}"), HOUR_MS));
         create(&mut state, lasting.chain([("/due".into(), 1)]));
         let (mut cleaner, mut out) =
@@ -257,15 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn without_witnessed_time_it_may_last_longer() {
-        assert_eq!(removed_after(false, |_| 0), Some(62));
-        let jump = |minute| if minute > 5 { 2 * HOUR_MS } else { 0 };
-        assert_eq!(removed_after(false, jump), Some(67), "an hour after the clock was set");
-    }
-
-    #[test]
     fn witnessed_time_is_logged_without_client_writes() {
-        let mut state = state(true);
+        let mut state = state();
         let mut cleaner = Cleaner::new(CleanerSettings::default(), MonoTime::ZERO);
         let mut told = |state: &State, passed_ms: i64| {
             let mut out = CommandBuffer::default();
@@ -276,28 +233,13 @@ mod tests {
         assert!(told(&state, 60_000));
         assert!(!told(&state, 60_050));
         assert!(told(&state, 120_000));
-        begin(&mut state, true, 150_000, 0);
+        begin(&mut state, 150_000, 0);
         assert!(!told(&state, 180_000), "a client's write has told it");
     }
 
     #[test]
-    fn without_witnessed_time_a_clock_may_be_off_by_ten_seconds_and_znodes_get_twice_that() {
-        for (over_ms, set_ms, is_due) in
-            [(19_999, 0, false), (20_001, 0, true), (20_001, 10_000, true), (20_001, 10_001, false)]
-        {
-            let (mut cleaner, mut out) =
-                (Cleaner::new(CleanerSettings::default(), MonoTime::ZERO), CommandBuffer::default());
-            // The leader has observed no clock jump since an hour before the znode was written.
-            cleaner.propose_due(MonoTime(HOUR_MS as u64), after(-HOUR_MS), &State::new(), &mut out);
-            let now = (3 * HOUR_MS + over_ms) as u64;
-            cleaner.propose_due(MonoTime(now), after(HOUR_MS + over_ms + set_ms), &state(false), &mut out);
-            assert_eq!(!out.is_empty(), is_due, "{over_ms} ms over its time, clock set by {set_ms} ms");
-        }
-    }
-
-    #[test]
     fn removals_are_spread_as_the_operator_has_set() {
-        let mut state = state(true);
+        let mut state = state();
         create(&mut state, (0..3).map(|number| (format!("/{number}"), 1)));
         let mut cleaner =
             Cleaner::new(CleanerSettings { interval_ms: Millis(10_000), per_minute: 120 }, MonoTime::ZERO);
@@ -314,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_rate_above_one_removal_per_millisecond_holds() {
-        let mut state = state(true);
+        let mut state = state();
         create(&mut state, (0..100).map(|number| (format!("/{number}"), 1)));
         let settings = CleanerSettings { interval_ms: Millis(10_000), per_minute: 600_000 };
         let (mut cleaner, mut out) = (Cleaner::new(settings, MonoTime::ZERO), CommandBuffer::default());
@@ -326,7 +268,7 @@ mod tests {
 
     #[test]
     fn the_leader_cleans_when_the_interval_is_over() {
-        let state = state(true);
+        let state = state();
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
         let mut leader = Leader::new(
             Slot(1),

@@ -113,12 +113,11 @@ fn health_outranks_priority_and_leaves_a_gap_between_the_two_decisions() {
 #[test]
 fn a_member_with_an_obstacle_is_never_chosen() {
     type Change = fn(&mut MemberService);
-    let cases: [(Change, _); 10] = [
+    let cases: [(Change, _); 9] = [
         (|it| it.votes = false, Obstacle::NoVote),
         (|it| it.report.round_trips.truncate(1), Obstacle::CutOff(3.into())),
         (|it| it.presence = Presence::Unreachable, Obstacle::Unreachable),
         (|it| it.presence = Presence::Silent, Obstacle::Unreachable),
-        (|it| it.presence = Presence::Older, Obstacle::OlderRelease),
         (|it| it.report.is_serving = false, Obstacle::NotServing),
         (|it| it.report.is_drained = true, Obstacle::Drained),
         (|it| it.report.priority = 0, Obstacle::ZeroPriority),

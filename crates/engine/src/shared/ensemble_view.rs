@@ -1,14 +1,13 @@
 //! Information about the ensemble that is not part of the replicated state.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ostler_fairness::Sharing;
 use ostler_types::ServerId;
 use ostler_types::time::Millis;
 use parking_lot::Mutex;
 
-use crate::peer::ANY_ID_VERSION;
 use crate::service::{Degradation, ServiceView};
 
 /// The scheduling delay is a moving average over about this many samples.
@@ -36,8 +35,6 @@ pub(crate) struct MultiBytes {
 #[derive(Debug, Default)]
 pub struct EnsembleView {
     sharing: Sharing,
-    /// The oldest protocol version among the other members that are known, or 0 if there is none.
-    oldest_version: AtomicU16,
     least_capacity: Mutex<Option<Capacity>>,
     multi_bytes: MultiBytes,
     degradation: Mutex<Option<Degradation>>,
@@ -80,16 +77,6 @@ impl EnsembleView {
         *self.degradation.lock() = degradation;
     }
 
-    /// Whether every member is believed to have this version of the peer protocol, or a later one.
-    pub(crate) fn supports(&self, version: u16) -> bool {
-        !(1..version).contains(&self.oldest_version.load(Ordering::Relaxed))
-    }
-
-    /// Whether every member is believed to support server ids outside 1 to 254.
-    pub(crate) fn is_any_id_known(&self) -> bool {
-        self.supports(ANY_ID_VERSION)
-    }
-
     /// Returns the smallest of the other members, or one that has not reported.
     pub(crate) fn least_capacity(&self) -> Option<Capacity> {
         *self.least_capacity.lock()
@@ -101,22 +88,5 @@ impl EnsembleView {
 
     pub(crate) fn set_least_capacity(&self, capacity: Option<Capacity>) {
         *self.least_capacity.lock() = capacity;
-    }
-
-    pub(crate) fn set_oldest_version(&self, version: Option<u16>) {
-        self.oldest_version.store(version.unwrap_or(0), Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_server_id_is_allowed_until_an_older_server_is_seen() {
-        let ensemble = EnsembleView::default();
-        assert!(ensemble.is_any_id_known());
-        ensemble.set_oldest_version(Some(ANY_ID_VERSION - 1));
-        assert!(!ensemble.is_any_id_known());
     }
 }

@@ -607,12 +607,12 @@ fn an_introduction_reads_back() {
     book.observe(&members);
     let dialed = QuorumAddress::all(&line(2).1).next().unwrap();
     let text = dial_text(&dialed, true) + &introduction_text(&book, 1.into());
-    let read = |version, text| introduction((1.into(), NodeId(1)), 5, version, text);
-    let full = read(RELOCATIONS_VERSION, &text);
+    let read = |text| introduction((1.into(), NodeId(1)), 5, text);
+    let full = read(&text);
     assert_eq!((full.lines, full.deployment, full.dialed), (lines, members.deployment, Some(dialed)));
     assert_eq!(full.claim, Some(MembershipClaim { version: members.version, is_voter: true }));
-    assert!(full.supports_relocation && full.is_trusted && full.is_listed);
-    let damaged = read(RELOCATIONS_VERSION - 1, "deployment=1,dialed=x,version=");
+    assert!(full.is_trusted && full.is_listed);
+    let damaged = read("deployment=1,dialed=x,version=");
     assert_eq!((damaged.deployment, damaged.dialed, damaged.claim), (Deployment::default(), None, None));
-    assert!(!damaged.supports_relocation && !damaged.is_trusted && !damaged.is_listed);
+    assert!(!damaged.is_trusted && !damaged.is_listed);
 }

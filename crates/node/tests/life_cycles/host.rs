@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress, SharedAddressBook, Targets};
 use ostler_engine::identity::SoleVoter;
-use ostler_engine::{
-    Core, CoreSettings, Lease, PEER_VERSION, Replayer, Replica, ReplicaSettings, SharedState,
-};
+use ostler_engine::{Core, CoreSettings, Lease, Replayer, Replica, ReplicaSettings, SharedState};
 use ostler_node::{DataPaths, LinesRecord, LinesSettings, LinesWatch, PriorData};
 use ostler_replication::{EntryKind, HardState, LogEntry, Nodes, Recovered, Replicator};
 use ostler_storage::{LogOptions, SimDisk};
@@ -216,7 +214,7 @@ impl Host {
         } else {
             ostler_node::announcement(&self.file, self.id, &PriorData::New)
         };
-        ostler_node::introduction((self.id, self.disk.node), process.incarnation, PEER_VERSION, &text)
+        ostler_node::introduction((self.id, self.disk.node), process.incarnation, &text)
     }
 
     /// Does what the core's thread does beside the core. Returns the lines if it has rewritten the file.

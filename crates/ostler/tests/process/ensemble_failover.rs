@@ -54,28 +54,14 @@ fn clients_of_other_servers_do_not_notice_a_rolling_restart() {
 
 #[test]
 fn an_upgrade_server_by_server_goes_unnoticed() {
-    let dev = Dev::three_servers(&[&format!("{VERSIONS}=1..1")]);
-    wait_for_version(&dev, 1);
+    let dev = Dev::three_servers(&[&format!("{VERSIONS}=12..12")]);
+    wait_for_version(&dev, 12);
     // Upgrade to a release that supports both versions, then to one that supports only the new version.
-    for versions in ["1..2", "2..2"] {
+    for versions in ["12..13", "13..13"] {
         release(&dev, versions);
         dev.assert_unnoticed("restart-each", "1");
-        wait_for_version(&dev, 2);
+        wait_for_version(&dev, 13);
     }
-}
-
-#[test]
-fn servers_of_the_first_release_are_upgraded_and_then_authenticate() {
-    let dev = Dev::three_servers(&[&format!("{VERSIONS}=1..3")]);
-    wait_for_version(&dev, 3);
-    let secrets = || (1..=3).filter(|&id| dev.file(id, "data/ostler/quorum-secret").exists()).count();
-    assert_eq!(secrets(), 0);
-    release(&dev, "1..4");
-    dev.assert_unnoticed("restart-each", "1");
-    wait_for("the secret of all", || secrets() == 3);
-    wait_for_version(&dev, 4);
-    // Links that predate the secret are re-established, also without affecting clients.
-    dev.assert_unnoticed("restart-each", "1");
 }
 
 #[test]

@@ -54,7 +54,6 @@ fn they_succeed_directly_and_through_the_proxy_and_reach_a_server_that_was_down(
 fn they_are_refused_with_the_cause_if_any_member_may_not_take_them() {
     for (own, of_third, cause) in [
         ("jute.maxbuffer=1048575", "jute.maxbuffer=1048575", "raise jute.maxbuffer on all servers"),
-        ("", "ostler.test.peerVersions=1..11", "a member has not reported"),
         ("", "ostler.memoryLimit=96MiB", "a member lacks the memory"),
     ] {
         let mut ensemble = Ensemble::new(3);

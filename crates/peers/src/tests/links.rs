@@ -252,7 +252,7 @@ fn ranges_of_versions_meet_at_the_newest_common_one() {
         let settings = PeerSettings { versions: Versions { oldest, newest }, ..PeerSettings::default() };
         Server::with(settings, myself(id), PeerStatus::Member)
     };
-    let (mut old, mut new) = (offering(1, 1, 2), offering(2, 2, 5));
+    let (mut old, mut new) = (offering(1, 12, 13), offering(2, 13, 15));
     old.peers.set_targets(vec![new.target()]);
     new.peers.set_targets(vec![old.target()]);
     for server in [&mut old, &mut new] {
@@ -260,7 +260,7 @@ fn ranges_of_versions_meet_at_the_newest_common_one() {
             PeerEvent::Up { version, .. } => Some(*version),
             _ => None,
         });
-        assert_eq!(version, 2);
+        assert_eq!(version, 13);
     }
 }
 

@@ -29,8 +29,7 @@ use crate::*;
 
 /// Returns the shared state of server 1 and its events, for tests that run a single task.
 pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
-    let ((sender, events), trust) =
-        (std::sync::mpsc::channel(), Trust::new(Secrets::default(), PROTOCOL).unwrap());
+    let ((sender, events), trust) = (std::sync::mpsc::channel(), Trust::new(Secrets::default()).unwrap());
     let (everybody, links) = (Arc::new(FixedStatus(Ok(PeerStatus::Member))), Arc::new(Links::new(1)));
     let on_event = Box::new(move |event| drop(sender.send(event)));
     (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)

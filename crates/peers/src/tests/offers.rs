@@ -1,7 +1,6 @@
 //! Servers that can dial, but cannot be dialed.
 
 use ostler_testkit::ports::Ports;
-use ostler_testkit::wait::wait_for;
 
 use super::*;
 
@@ -133,18 +132,4 @@ fn an_uninitialized_server_learns_its_status_only_on_an_offer_from_the_address_o
     );
     one.peers.set_myself(myself(1));
     one.wait_up(2);
-}
-
-#[test]
-fn an_older_release_gets_no_offer_and_the_log_names_the_server_that_cannot_be_reached() {
-    let log = Log::start();
-    let settings = PeerSettings { versions: Versions { oldest: 1, newest: 8 }, ..with_a_secret() };
-    let (one, two, port) =
-        (Server::with(settings, myself(1), PeerStatus::Member), start(myself(2)), ClosedPort::new());
-    port.hide(&two, &one);
-    log.wait("this server can connect to server 1, but that server does not connect in return");
-    wait_for("the report", || two.peers.one_way() == [1.into()]);
-    assert_eq!(one.peers.connected(), []);
-    one.peers.set_targets(vec![two.target()]);
-    wait_for("the end of the report", || two.peers.one_way().is_empty());
 }

@@ -59,9 +59,25 @@ fn nothing_in_common() {
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks the peer protocol 1 to 12, but server 2 (ostler ",
+            ") speaks the peer protocol 12, but server 2 (ostler ",
             env!("CARGO_PKG_VERSION"),
             ") speaks 13 to 14; remedy: upgrade through a release that speaks both"
+        ),
+    );
+}
+
+#[test]
+fn a_release_before_0_7_is_refused_with_the_upgrade_step() {
+    let settings = PeerSettings { versions: Versions { oldest: 1, newest: 10 }, ..PeerSettings::default() };
+    refused(
+        &Log::start(),
+        &Server::new(1),
+        &Server::with(settings, myself(2), PeerStatus::Member),
+        concat!(
+            "server 2 (ostler ",
+            env!("CARGO_PKG_VERSION"),
+            ") speaks the peer protocol 1 to 10, which is too old for a link between servers 1 and 2; remedy: run \
+             release 0.7.0 on every server first, or stop the ensemble to upgrade it"
         ),
     );
 }

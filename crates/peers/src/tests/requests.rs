@@ -27,12 +27,8 @@ fn answers_come_to_threads_and_to_tasks() {
 
 #[test]
 fn a_server_that_cannot_be_asked_is_named_with_the_reason() {
-    let older = PeerSettings { versions: Versions { oldest: 1, newest: 3 }, ..PeerSettings::default() };
-    let (old, mut two) = (Server::with(older, myself(1), PeerStatus::Member), Server::new(2));
+    let two = Server::new(2);
     assert_eq!(two.peers.ask(1.into(), b"?", SOON).wait(), Err(AskError::NotConnected(1.into())));
-    two.peers.set_targets(vec![old.target()]);
-    two.wait_up(1);
-    assert_eq!(two.peers.ask(1.into(), b"?", SOON).wait(), Err(AskError::Older(1.into())));
     let question = vec![b'?'; MAX_QUESTION_BYTES + 1];
     assert_eq!(two.peers.ask(1.into(), &question, SOON).wait(), Err(AskError::LongQuestion));
 }
@@ -79,11 +75,10 @@ struct Relayed {
 }
 
 impl Relayed {
-    fn new(newest: u16) -> Relayed {
-        let settings = || PeerSettings { versions: Versions { oldest: 1, newest }, ..with_a_secret() };
+    fn new() -> Relayed {
         let (meets, met) = std::sync::mpsc::channel();
-        let mut asking = Server::with(settings(), myself(1), PeerStatus::Member);
-        let answering = Server::asking(settings(), myself(2), Arc::new(Meeting(meets)));
+        let mut asking = Server::with(with_a_secret(), myself(1), PeerStatus::Member);
+        let answering = Server::asking(with_a_secret(), myself(2), Arc::new(Meeting(meets)));
         answering.peers.answer_with(Arc::new(|question| question.to_vec()));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         asking.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
@@ -105,7 +100,7 @@ impl Relayed {
 
 #[test]
 fn a_connection_carries_further_requests_and_is_replaced_once_it_is_closed() {
-    let servers = Relayed::new(8);
+    let servers = Relayed::new();
     let [first, _] = servers.ask_on_a_new_connection();
     for question in [&b"second"[..], b"", b"fourth"] {
         assert_eq!(servers.asking.peers.ask(2.into(), question, SOON).wait(), Ok(question.to_vec()));
@@ -115,15 +110,8 @@ fn a_connection_carries_further_requests_and_is_replaced_once_it_is_closed() {
 }
 
 #[test]
-fn version_7_has_a_connection_for_each_request() {
-    let servers = Relayed::new(7);
-    let _first = servers.ask_on_a_new_connection();
-    servers.ask_on_a_new_connection();
-}
-
-#[test]
 fn a_kept_connection_is_not_served_after_its_server_has_lost_the_link() {
-    let servers = Relayed::new(8);
+    let servers = Relayed::new();
     let _kept = servers.ask_on_a_new_connection();
     // The relay does not pass on the close, so the asking server keeps its link and its connection.
     servers.answering.peers.set_targets(Vec::new());

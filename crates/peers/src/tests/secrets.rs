@@ -62,25 +62,19 @@ impl Ensemble {
     }
 
     fn start(&self, id: u8, configured: &[&str]) -> Server {
-        self.start_as(configured, PROTOCOL, myself(id))
+        self.start_as(configured, myself(id))
     }
 
-    fn start_as(&self, configured: &[&str], versions: Versions, from: Myself) -> Server {
+    fn start_as(&self, configured: &[&str], from: Myself) -> Server {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        self.start_on(listener, configured, versions, from)
+        self.start_on(listener, configured, from)
     }
 
-    fn start_on(
-        &self,
-        listener: TcpListener,
-        configured: &[&str],
-        versions: Versions,
-        from: Myself,
-    ) -> Server {
+    fn start_on(&self, listener: TcpListener, configured: &[&str], from: Myself) -> Server {
         let id = from.server_id.get() as u8;
         let configured = configured.iter().map(|text| Secret::new(text)).collect();
         let secrets = Secrets { configured, optional: Vec::new(), directory: Some(self.directory(id)) };
-        let settings = PeerSettings { versions, secrets, ..PeerSettings::default() };
+        let settings = PeerSettings { secrets, ..PeerSettings::default() };
         let known = Arc::new(Known { myself: id, members: Arc::clone(&self.members) });
         Server::on(listener, settings, from, known)
     }
@@ -166,7 +160,7 @@ fn servers_agree_on_a_secret_and_then_strangers_get_nothing() {
     std::fs::remove_dir_all(ensemble.directory(3)).unwrap();
     let [two, three] = [2, 3].map(|id| {
         let from = Myself { incarnation: 9, ..myself(id) };
-        ensemble.start_as(&[], PROTOCOL, from)
+        ensemble.start_as(&[], from)
     });
     ensemble.join(&[&one, &two, &three]);
     assert_eq!(ensemble.secret(3), secret);
@@ -186,7 +180,7 @@ fn the_secret_goes_only_where_the_membership_says_that_a_server_is() {
     drop(two);
     std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
     // The same server, dialed at an address that is not in the membership.
-    let two = ensemble.start_as(&[], PROTOCOL, Myself { incarnation: 9, ..myself(2) });
+    let two = ensemble.start_as(&[], Myself { incarnation: 9, ..myself(2) });
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
     log.wait("server 2 has not received the quorum secret yet; server 1 sends it to the membership address");
@@ -224,34 +218,14 @@ fn a_secret_of_an_operators_is_needed_from_the_start_and_can_be_changed() {
 }
 
 #[test]
-fn no_proof_is_required_while_a_member_lacks_support() {
-    let ensemble = Ensemble::new();
-    let older = Versions { oldest: 1, newest: 3 };
-    let [mut one, mut two] = [1, 2].map(|id| ensemble.start(id, &[]));
-    let mut three = ensemble.start_as(&[], older, myself(3));
-    ensemble.join(&[&one, &two, &three]);
-    one.wait_up(3);
-    two.wait_up(3);
-    three.wait_up(1);
-    assert_eq!(three.send(&one, b"old"), Sent::Queued);
-    assert_eq!(one.wait_frames(3, 1), ["old"]);
-    assert!(!ensemble.directory(1).join(SECRET_FILE).exists());
-    drop(three);
-    let three = ensemble.start_as(&[], PROTOCOL, Myself { incarnation: 9, ..myself(3) });
-    ensemble.join(&[&one, &two, &three]);
-    let secret = ensemble.secret(1);
-    assert_eq!([ensemble.secret(2), ensemble.secret(3)], [secret.clone(), secret]);
-}
-
-#[test]
 fn an_empty_server_that_proves_nothing_is_not_believed() {
     let ensemble = Ensemble::new();
-    let mut one = ensemble.start_as(&[], PROTOCOL, Myself { last_index: 7, last_term: 3, ..myself(1) });
+    let mut one = ensemble.start_as(&[], Myself { last_index: 7, last_term: 3, ..myself(1) });
     let two = ensemble.start(2, &[]);
     ensemble.join(&[&one, &two]);
     ensemble.secret(1);
     let empty = Myself { cluster_id: None, node_id: 0xee, ..myself(3) };
-    let mut third = ensemble.start_as(&[], PROTOCOL, empty);
+    let mut third = ensemble.start_as(&[], empty);
     third.peers.set_targets(vec![one.target()]);
     let is_trusted = |event: &PeerEvent| match event {
         PeerEvent::Heard { hello, is_trusted, .. } if hello.from.server_id == 3.into() => Some(*is_trusted),
@@ -280,14 +254,14 @@ fn an_empty_server_gets_the_secret_even_if_the_old_one_was_never_seen_to_exit() 
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     // Connections wait here while no server runs, so that none is refused.
     let port_stays_open = port.try_clone().unwrap();
-    let two = ensemble.start_on(port, &[], PROTOCOL, myself(2));
+    let two = ensemble.start_on(port, &[], myself(2));
     ensemble.join(&[&one, &two]);
     ensemble.secret(2);
     one.wait_up(2);
     drop(two);
     std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
     let empty = Myself { cluster_id: None, node_id: 0xee, ..myself(2) };
-    let two = ensemble.start_on(port_stays_open, &[], PROTOCOL, empty);
+    let two = ensemble.start_on(port_stays_open, &[], empty);
     two.peers.set_targets(vec![one.target()]);
     wait_proof(&mut one, 0xee);
 }
@@ -299,7 +273,7 @@ fn an_empty_server_beside_an_old_ensemble_takes_the_secret_of_the_one_that_it_jo
     old.join(&[&old_one, &old_two]);
     let old_secret = old.secret(1);
     let empty = Myself { cluster_id: None, ..myself(3) };
-    let mut third = old.start_as(&[], PROTOCOL, empty);
+    let mut third = old.start_as(&[], empty);
     old.join(&[&old_one, &old_two, &third]);
     old_one.wait("proof", |event| match event {
         PeerEvent::Heard { hello, is_trusted: true, .. } => (hello.from.server_id == 3.into()).then_some(()),
@@ -307,7 +281,7 @@ fn an_empty_server_beside_an_old_ensemble_takes_the_secret_of_the_one_that_it_jo
     });
     // A snapshot was restored, and the old servers still run.
     let of_new = |id| Myself { cluster_id: Some(0xc2), incarnation: 9, ..myself(id) };
-    let [new_one, new_two] = [1, 2].map(|id| new.start_as(&[], PROTOCOL, of_new(id)));
+    let [new_one, new_two] = [1, 2].map(|id| new.start_as(&[], of_new(id)));
     new.join(&[&new_one, &new_two]);
     let new_secret = new.secret(1);
     assert_ne!(new_secret, old_secret);
@@ -344,11 +318,8 @@ fn a_server_that_only_dials_generates_or_receives_the_secret_and_gets_it_again_a
             (0..2).for_each(|_| drop(other.wait_up(2)));
             drop(hidden);
             std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
-            let empty = ensemble.start_as(
-                &[],
-                PROTOCOL,
-                Myself { cluster_id: None, node_id: 0xee, incarnation: 9, ..myself(2) },
-            );
+            let empty = ensemble
+                .start_as(&[], Myself { cluster_id: None, node_id: 0xee, incarnation: 9, ..myself(2) });
             empty.peers.set_targets(vec![other.target()]);
             wait_proof(&mut other, 0xee);
         }
@@ -365,7 +336,7 @@ fn an_offer_in_the_name_of_a_server_that_used_to_be_dialed_gets_no_secret_but_a_
     std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
     ensemble.members.0.lock().unwrap()[1] = port.target(2);
     let empty = Myself { cluster_id: None, node_id: 0xee, incarnation: 9, ..myself(2) };
-    let mut two = ensemble.start_as(&[], PROTOCOL, empty.clone());
+    let mut two = ensemble.start_as(&[], empty.clone());
     port.hide(&two, &one);
     let reason = two.wait("the refusal", |event| match event {
         PeerEvent::Unreachable { reason } => Some(reason.clone()),
@@ -375,8 +346,7 @@ fn an_offer_in_the_name_of_a_server_that_used_to_be_dialed_gets_no_secret_but_a_
     assert!(two.peers.secrets().authenticate(b"").is_empty());
     drop(two);
     let secret = ensemble.secret(1);
-    let two =
-        ensemble.start_as(&[secret.split(' ').next().unwrap()], PROTOCOL, Myself { node_id: 0xef, ..empty });
+    let two = ensemble.start_as(&[secret.split(' ').next().unwrap()], Myself { node_id: 0xef, ..empty });
     two.peers.set_targets(vec![one.target()]);
     wait_proof(&mut one, 0xef);
     let is_trusted = |event: &PeerEvent| matches!(event, PeerEvent::Heard { hello, is_trusted: true, .. } if hello.from.node_id == 0xee);

@@ -313,18 +313,6 @@ fn an_authenticated_snapshot_arrives_in_one_attempt_at_the_configured_rate() {
 }
 
 #[test]
-fn a_receiver_of_version_7_gets_more_than_a_window_without_acknowledging() {
-    let (one, info) = sender(1 << 20);
-    let settings = PeerSettings { versions: Versions { oldest: 1, newest: 7 }, ..PeerSettings::default() };
-    let (log, mut two) = (Log::start(), Server::with(settings, myself(2), PeerStatus::Member));
-    two.peers.set_targets(vec![one.target()]);
-    let store = store(&SimDisk::new(2));
-    two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
-    two.fetched(info.ticket()).adopt(identity(2), &info.ticket()).unwrap();
-    assert_eq!(log.count("interrupted"), 0, "{}", log.text());
-}
-
-#[test]
 fn a_snapshot_arrives_from_a_server_that_only_dials() {
     let ((one, info), mut two, port) = (sender(1 << 20), Server::new(2), super::offers::ClosedPort::new());
     port.hide(&one, &two);

@@ -8,7 +8,7 @@ use ostler_config::EnsembleConfig;
 use ostler_node::{
     BootstrapOutcome, DataPaths, Discovery, LostData, PeerAnnouncement, PeerStatus, PriorData,
 };
-use ostler_peers::{Hello, IDENTITY_VERSION, PeerEvent};
+use ostler_peers::{Hello, PeerEvent};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::StartupStatus;
@@ -50,10 +50,6 @@ pub fn wait(
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
                 // Only a cluster member can report this server's status.
                 let standing = standing.filter(|standing| *standing != PeerStatus::Uninitialized);
-                // An earlier release would admit a restored server to the cluster that the backup is meant to replace.
-                let may_join =
-                    hello.versions.newest >= IDENTITY_VERSION || !matches!(past, PriorData::Restored(_));
-                let standing = standing.filter(|standing| may_join || *standing != PeerStatus::Member);
                 discovery.handle_announcement(caller(hello), standing, clock::now())
             }
             Ok(CoreEvent::Peer(PeerEvent::Unreachable { reason })) => {

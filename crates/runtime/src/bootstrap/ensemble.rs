@@ -567,12 +567,12 @@ mod tests {
         let (dir, secret) = (two.0[0].path(), two.0[0].path().join("secret"));
         std::fs::write(&secret, "s".repeat(40)).unwrap();
         let lines = format!(
-            "ostler.test.peerVersions=2..3\nostler.snapshotBytesPerSecond=7\nmemoryLimit=64M\nquorum.secretFile={}",
+            "ostler.test.peerVersions=12..13\nostler.snapshotBytesPerSecond=7\nmemoryLimit=64M\nquorum.secretFile={}",
             secret.display()
         );
         let mut config = two.config(1, 2, &lines);
         let settings = peer_settings(&config, dir, &Arc::default()).unwrap();
-        assert_eq!(settings.versions, Versions { oldest: 2, newest: 3 });
+        assert_eq!(settings.versions, Versions { oldest: 12, newest: 13 });
         assert_eq!((settings.queue_bytes, settings.snapshot_bytes_per_second.unwrap().get()), (4 << 20, 7));
         assert_eq!(
             (settings.secrets.configured.len(), settings.secrets.directory.as_deref()),

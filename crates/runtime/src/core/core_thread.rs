@@ -12,8 +12,7 @@ use ostler_diagnosis::Cause;
 use ostler_diagnosis::events::BurstKind;
 use ostler_engine::identity::DISCARD;
 use ostler_engine::{
-    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, LINES_VERSION, Recorder, SessionEnd,
-    SharedState,
+    Core, CoreEffect, CoreError, CoreNotice, CoreStatus, Expansion, Recorder, SessionEnd, SharedState,
 };
 use ostler_node::{CoreSchedule, LogPurge, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, PeerStatus, Peers, Sent};
@@ -425,7 +424,6 @@ impl CoreThread {
                     (None, true) => {
                         self.core.uninitialized_peer(from.server_id, NodeId(from.node_id), now);
                         if self.lines.as_ref().is_some_and(LinesTask::admits_prospects)
-                            && hello.versions.newest >= LINES_VERSION
                             && ostler_node::may_be_prospective(&from.members)
                         {
                             self.core.prospective_peer(from.server_id, NodeId(from.node_id), now);

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use ostler_config::EnsembleConfig;
 use ostler_engine::address_book::{AcceptedLines, AddressBook, Introduction, Objection, SharedAddressBook};
 use ostler_engine::identity::{self, DISCARD, Location, SoleVoter};
-use ostler_engine::{CoreStatus, SharedState, TIME_REPORT_VERSION, oldest_version_for};
+use ostler_engine::{CoreStatus, SharedState};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
 use ostler_tree::State;
 use ostler_types::member::ServerSpec;
@@ -172,18 +172,7 @@ impl PeerAddressBook {
 
 fn introduction(hello: &Hello) -> Introduction {
     let from = &hello.from;
-    ostler_node::introduction(
-        (from.server_id, NodeId(from.node_id)),
-        from.incarnation,
-        hello.versions.newest,
-        &from.members,
-    )
-}
-
-/// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
-fn oldest_version(state: &State) -> u16 {
-    let for_time = if state.witnessed_ms().is_some() { TIME_REPORT_VERSION } else { 0 };
-    oldest_version_for(state.settings().feature_level).max(for_time)
+    ostler_node::introduction((from.server_id, NodeId(from.node_id)), from.incarnation, &from.members)
 }
 
 impl KnownServers for PeerAddressBook {
@@ -191,14 +180,6 @@ impl KnownServers for PeerAddressBook {
         let from = &hello.from;
         let Some(state) = self.state() else { return Ok(PeerStatus::Uninitialized) };
         let (state, peer) = (state.read(), introduction(hello));
-        if hello.versions.newest < oldest_version(&state) {
-            let reason = format!(
-                "server {} ({}) cannot read the log of this ensemble, which has entries of a newer release; remedy: \
-                 upgrade that server",
-                from.server_id, hello.software
-            );
-            return Err(Refusal { code: RefusalCode::Versions, reason });
-        }
         self.book.lock().check_peer(&peer, &state).map_err(|it| self.refusal(peer.server, it))?;
         let (node, membership) = (peer.node, state.membership());
         match membership.server_of(node).map(|slot| membership.id_of(slot)) {
@@ -279,12 +260,10 @@ impl KnownServers for PeerAddressBook {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use ostler_engine::{EVIDENCE_VERSION, FAIRNESS_VERSION, LARGE_REMOVALS_VERSION, LINES_VERSION};
-    use ostler_peers::Versions;
     use ostler_peers::testing::hello;
     use ostler_testkit::ports::Ports;
-    use ostler_tree::{Command, Member, Moment, Settings};
-    use ostler_types::{LogIndex, Slot, Term};
+    use ostler_tree::{Command, Member};
+    use ostler_types::Slot;
 
     use super::*;
 
@@ -322,41 +301,6 @@ pub(crate) mod tests {
         };
         let members = (1..=u8::MAX).zip(lines.iter().map(AsRef::as_ref)).map(member).collect();
         Arc::new(ostler_node::initial_state(members, 7, 1).into())
-    }
-
-    #[test]
-    fn a_release_that_cannot_read_the_log_is_refused() {
-        let (address_book, state) = (address_book(), SharedState::default());
-        address_book.set_state(state.clone());
-        let hello = |newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(3, "") };
-        assert_eq!(address_book.standing(&hello(TIME_REPORT_VERSION - 1)), Ok(PeerStatus::Unknown));
-        let now = Moment { time_ms: 1, witnessed_ms: 1 };
-        state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
-        let raised = SharedState::default();
-        let settings = Settings { feature_level: Settings::CERTIFICATES, ..Settings::default() };
-        raised.write().apply(&Command::Configure(settings), None);
-        for state in [state, raised] {
-            address_book.set_state(state);
-            assert_eq!(address_book.standing(&hello(TIME_REPORT_VERSION)), Ok(PeerStatus::Unknown));
-            let Err(Refusal { code: RefusalCode::Versions, reason }) =
-                address_book.standing(&hello(TIME_REPORT_VERSION - 1))
-            else {
-                panic!("it could not read what it would be sent")
-            };
-            assert!(reason.starts_with("server 3 (ostler 0.1.0) cannot read the log"), "{reason}");
-        }
-        for (feature_level, oldest) in [
-            (Settings::LARGE_REMOVALS, LARGE_REMOVALS_VERSION),
-            (Settings::EXPIRY_EVIDENCE, EVIDENCE_VERSION),
-            (Settings::TENANTS, FAIRNESS_VERSION),
-            (Settings::EDITED_LINES, LINES_VERSION),
-        ] {
-            let state = SharedState::default();
-            state.write().apply(&Command::Configure(Settings { feature_level, ..settings }), None);
-            address_book.set_state(state);
-            let is_admitted = |version| address_book.standing(&hello(version)).is_ok();
-            assert_eq!([oldest - 1, oldest].map(is_admitted), [false, true]);
-        }
     }
 
     #[test]

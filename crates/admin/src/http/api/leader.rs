@@ -42,7 +42,6 @@ fn describe(member: &MemberService, view: &ServiceView) -> Value {
     let MemberService { server, votes, presence, report, .. } = member;
     let state = match presence {
         Presence::Unreachable | Presence::Silent => "unreachable",
-        Presence::Older => "older_release",
         Presence::Reporting if report.is_drained => "drained",
         Presence::Reporting if report.is_serving => "serving",
         Presence::Reporting => "not_serving",

@@ -9,7 +9,6 @@ use serde::Serialize;
 use super::{connections, load, relay, sessions, tree};
 use crate::demand::RECORD_BYTES;
 use crate::health::member_status::MemberStatus;
-use crate::history::charts::Series;
 use crate::history::exchange;
 use crate::history::lost_sessions::opened_sessions;
 use crate::http::Context;
@@ -24,11 +23,6 @@ pub(super) fn answer(query: &[u8], context: &Context) -> Vec<u8> {
     let Ok(permit) = context.server.admit(query.demand()) else { return NO_MEMORY.to_vec() };
     let answer = match query {
         PeerQuery::Account => serde_json::to_vec(&MemberStatus::own(&context.server)),
-        PeerQuery::History => serde_json::to_vec(&Series::own(&context.history)),
-        PeerQuery::Sessions => {
-            let all = ServerSessions::gather(i64::MIN, usize::MAX, &context.server);
-            unless_stopping(all.ok().map(|all| all.sessions))
-        }
         PeerQuery::SessionsFrom { first, limit } => {
             let limit = permit.take_up_to(RECORD_BYTES.saturating_mul(limit as u64)) / RECORD_BYTES;
             unless_stopping(ServerSessions::gather(first, limit as usize, &context.server).ok())

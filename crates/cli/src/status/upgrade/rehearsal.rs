@@ -10,24 +10,20 @@ use ostler_diagnosis::health::{Level, Problem};
 use ostler_diagnosis::survival::Fault;
 
 use super::super::health::to_diagnosis;
-use super::super::stats::Mode;
-use super::sample::{Sample, release_number};
+use super::super::stats::{Mode, ServerStats};
+use super::sample::Sample;
 use crate::access::Access;
 use crate::four_letter;
 
-const SINCE_RELEASE: [u64; 2] = [0, 6];
 /// A check waits for files that are being written, and for members that do not answer.
 const CHECK_TIME: Duration = Duration::from_secs(10);
 
-/// The results by the index of the server. Earlier releases, and servers that do not serve, have none.
+/// The results by the index of the server. ZooKeeper, and servers that do not serve, have none.
 pub(super) type Reports = BTreeMap<usize, Result<Report, String>>;
 
 /// The other servers are asked first, so that they judge the stopped one by their newest trust stores.
 pub(super) async fn run(access: &Access, sample: &Sample, time_limit: Duration) -> Reports {
-    let can_check = |at: &usize| {
-        let release = sample.answers[*at].state.stats().and_then(|stats| stats.release.as_ref());
-        release.is_some_and(|release| release_number(release)[..] >= SINCE_RELEASE[..])
-    };
+    let can_check = |at: &usize| sample.answers[*at].state.stats().is_some_and(ServerStats::is_ostler);
     let (stopped, others): (Vec<_>, Vec<_>) =
         (0..sample.answers.len()).filter(can_check).partition(|&at| at == sample.stopped);
     let ask = |at: usize| {

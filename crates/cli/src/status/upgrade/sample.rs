@@ -1,4 +1,4 @@
-//! The state of all members, as far as their releases report it.
+//! The state of all members.
 
 use std::time::Duration;
 
@@ -8,10 +8,6 @@ use super::super::health::{notes_of, to_diagnosis};
 use super::super::stats::{Mode, ServerStats, Zxid};
 use super::super::{ServerStatus, ask};
 use crate::access::Access;
-use crate::four_letter;
-
-/// The first release that measures its links.
-const ROUND_TRIPS_SINCE: [u64; 2] = [0, 4];
 
 pub(super) struct Sample {
     pub(super) answers: Vec<ServerStatus>,
@@ -19,8 +15,6 @@ pub(super) struct Sample {
     pub(super) stopped: usize,
     /// The highest zxid of the first answers. A server has caught up once it has this one, regardless of later writes.
     pub(super) newest: Zxid,
-    /// The broken links that are known only from `mntr`.
-    older_links: Vec<(i64, i64)>,
     pub(super) reports: super::rehearsal::Reports,
 }
 
@@ -30,13 +24,7 @@ impl Sample {
             (answers, stopped) = (vec![answers.swap_remove(stopped)], 0);
         }
         let newest = answers.iter().filter_map(|answer| Some(answer.state.stats()?.zxid)).max();
-        Sample {
-            answers,
-            stopped,
-            newest: newest.unwrap_or_default(),
-            older_links: Vec::new(),
-            reports: Default::default(),
-        }
+        Sample { answers, stopped, newest: newest.unwrap_or_default(), reports: Default::default() }
     }
 
     /// Queries again the servers that were serving. The others may take the whole time limit.
@@ -88,11 +76,7 @@ impl Sample {
                 .filter(|it| it.0)
                 .for_each(|(_, fault)| survival.add_fault(self.id(at), fault));
         }
-        self.older_links
-            .iter()
-            .copied()
-            .chain(self.failed_probes())
-            .for_each(|(one, other)| survival.break_link(one, other));
+        self.failed_probes().for_each(|(one, other)| survival.break_link(one, other));
         survival
     }
 
@@ -119,28 +103,9 @@ impl Sample {
         self.answers[self.stopped].state.stats().is_some_and(|stats| stats.mode == Mode::Leader)
     }
 
-    /// Whether a recent fault may not show yet. A write proves neither the links between followers, which only an election needs,
-    /// nor the disk of an Ostler release that does not report its progress.
+    /// Whether a recent fault may not show yet. A write does not prove the links between followers, which only an election needs.
     pub(super) fn may_hide_faults(&self) -> bool {
-        let is_older = |stats: &ServerStats| stats.report.is_none() && measures_links(stats);
-        self.others().any(|(_, stats)| is_older(stats) || self.stops_leader() && stats.report.is_some())
-    }
-
-    /// Finds the broken links of the servers of release 0.4.0 that allow `mntr`.
-    pub(super) async fn read_older_links(&mut self, access: &Access, time_limit: Duration) {
-        let measuring: Vec<_> = self.others().filter(|(_, stats)| measures_links(stats)).collect();
-        let mut broken = Vec::new();
-        for &(at, _) in measuring.iter().filter(|(_, stats)| stats.report.is_none()) {
-            let address = self.answers[at].member.address.to_string();
-            let metrics = four_letter::ask(access, &address, b"mntr", time_limit).await.unwrap_or_default();
-            if metrics.contains("zk_ostler_fsync_age_seconds\t") {
-                let peers = measuring.iter().filter_map(|&(peer, _)| self.answers[peer].member.id);
-                let missing =
-                    peers.filter(|id| !metrics.contains(&format!("zk_{id}_ostler_round_trip_seconds\t")));
-                broken.extend(missing.map(|peer| (self.id(at), peer)));
-            }
-        }
-        self.older_links = broken;
+        self.stops_leader() && self.others().any(|(_, stats)| stats.report.is_some())
     }
 }
 
@@ -152,35 +117,4 @@ pub(super) fn is_standalone(answer: &ServerStatus) -> bool {
 pub(super) fn release_number(release: &str) -> Vec<u64> {
     let digits = |part: &str| part.chars().take_while(char::is_ascii_digit).collect::<String>();
     release.split('.').take(3).map(|part| digits(part).parse().unwrap_or(0)).collect()
-}
-
-fn measures_links(stats: &ServerStats) -> bool {
-    stats.release.as_ref().is_some_and(|release| release_number(release)[..] >= ROUND_TRIPS_SINCE[..])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::super::members::Member;
-    use super::super::super::{State, fake_server};
-    use super::*;
-
-    #[tokio::test]
-    async fn the_links_of_release_0_4_are_read_from_its_metrics() {
-        let metrics = "zk_ostler_fsync_age_seconds\t0.0\nzk_1_ostler_round_trip_seconds\t0.001\n";
-        let linked =
-            format!("{metrics}zk_2_ostler_round_trip_seconds\t0.0\nzk_3_ostler_round_trip_seconds\t0.0\n");
-        for (mntr, can_stop) in [(metrics, false), (&linked, true), ("mntr is not executed", true)] {
-            let address = fake_server::start(&[("mntr", mntr)]).await;
-            let answers = [(1, "leader"), (2, "follower"), (3, "follower")].map(|(id, mode)| ServerStatus {
-                member: Member { id: Some(id), role: None, address: address.clone() },
-                state: State::read(&format!(
-                    "Zookeeper version: 3.9.5-ostler-0.4.0, built\nZxid: 0x1\nMode: {mode}\n"
-                )),
-            });
-            let mut sample = Sample::new(answers.into(), 0);
-            assert!(sample.may_hide_faults());
-            sample.read_older_links(&Access::default(), Duration::from_secs(60)).await;
-            assert_eq!(sample.survival().can_stop(1), can_stop, "{mntr}");
-        }
-    }
 }

@@ -103,12 +103,8 @@ fn a_server_that_was_seen_running_is_awaited_for_five_seconds() {
 }
 
 #[test]
-fn an_edit_does_not_begin_without_a_majority_of_its_voters_or_beside_an_old_release() {
+fn an_edit_does_not_begin_without_a_majority_of_its_voters() {
     assert_eq!(transcript(&[1, 2, 4, 5], |_| {}), [""; 0]);
-    assert_eq!(
-        transcript(&[1, 2], |peers| peers.link_up(NodeId(3), 3.into(), LINES_VERSION - 1, START)),
-        [""; 0]
-    );
 }
 
 #[test]

@@ -2,16 +2,16 @@
 
 use std::collections::VecDeque;
 
-use ostler_tree::{Command, Moment, State};
+use ostler_tree::{Moment, State};
+use ostler_types::NodeId;
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, Slot};
 
 use super::World;
 use super::session_reports::frames;
 use super::snapshots::{finish_snapshot, with_third_far_behind};
 use crate::core::CoreNotice;
 use crate::core::clock::LogClock;
-use crate::peer::{PeerFrame, TIME_REPORT_VERSION, VERSION};
+use crate::peer::{PeerFrame, VERSION};
 
 const DAYS_MS: i64 = 3 * 86_400_000;
 
@@ -130,37 +130,13 @@ fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
 }
 
 #[test]
-fn entries_carry_witnessed_time_once_every_member_can_read_it() {
+fn entries_carry_witnessed_time_while_a_member_has_never_been_linked() {
     let mut world = World::new(3);
-    world.link(1, 3, TIME_REPORT_VERSION - 1);
+    world.forget_third();
     world.core(1).replicator.campaign();
-    world.settle();
     world.pass(Millis(500));
     write(&mut world, 1);
-    assert_eq!(last_report(&mut world, 3).1, None);
-    // The node stops and restarts with a newer release.
-    let now = world.now;
-    world.core(1).link_down(NodeId(3), false, now);
-    write(&mut world, 1);
-    assert_eq!(last_report(&mut world, 1).1, None);
-    world.link(1, 3, VERSION);
-    write(&mut world, 1);
-    assert_eq!(last_report(&mut world, 3).1, Some(0));
-}
-
-#[test]
-fn witnessed_time_does_not_start_while_a_server_joins() {
-    let mut world = World::new(3);
-    let leader = world.core(1);
-    let state = leader.replica.state().clone();
-    let stamp = Moment { time_ms: 1, witnessed_ms: 0 };
-    // The old disk of server 3 is removed, and the new one has not joined yet.
-    state.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(4) }, None);
-    leader.peers.set_nodes(super::Nodes { voters: vec![NodeId(1), NodeId(2)], learners: Vec::new() });
-    assert_eq!(leader.clock.stamp_entry(stamp, &state, &leader.peers, MonoTime(1_000)), None);
-    let begun = state.read().membership().pending.as_ref().unwrap().begun;
-    state.write().apply(&Command::AbandonReconfig { begun, error: ostler_types::ErrorCode::NoNode }, None);
-    assert_eq!(leader.clock.stamp_entry(stamp, &state, &leader.peers, MonoTime(1_000)), Some(0));
+    assert!(last_report(&mut world, 2).1.is_some_and(|witnessed_ms| witnessed_ms > 0));
 }
 
 #[test]
@@ -296,16 +272,6 @@ fn a_follower_reports_its_clock_each_second_and_after_a_reconnect_or_jump() {
         world.settle();
     }
     assert_eq!(times_told(&world), [3_500, 6_000]);
-}
-
-#[test]
-fn with_earlier_releases_the_leaders_own_clock_is_used() {
-    let mut world = World::led_by_first(3);
-    for other in [2, 3] {
-        world.link(1, other, TIME_REPORT_VERSION - 1);
-    }
-    world.skip(Millis(6_000));
-    assert_eq!((times_told(&world), dated_ahead(&mut world, DAYS_MS)), (vec![], DAYS_MS));
 }
 
 #[test]

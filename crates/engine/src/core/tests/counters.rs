@@ -1,4 +1,4 @@
-//! The end of a sequence while a member is absent or runs release 0.5.
+//! The end of a sequence while a member is absent.
 
 use ostler_tree::{Operation, RestoreStep};
 use ostler_types::{AuthId, Perms, Xid};
@@ -10,9 +10,7 @@ use super::clients::{receive, session_of};
 use super::*;
 use crate::MissingLevels;
 use crate::codec::command::{EncodedAuth, NumberedWrite};
-use crate::peer::BOUNDED_COUNTERS_VERSION;
 
-const OLD: u16 = BOUNDED_COUNTERS_VERSION - 1;
 /// BADARGUMENTS.
 const REFUSED: i32 = -8;
 
@@ -36,25 +34,11 @@ fn with_counter(next: i32, prepare: impl FnOnce(&mut World)) -> World {
     world
 }
 
-fn link_as_old(world: &mut World, node: u64) {
-    (1..=3).filter(|&other| other != node).for_each(|other| world.link(other, node, OLD));
-}
-
-fn stop_third(world: &mut World) {
+/// The leader has never had a link to node 3, and counts that to node 2 as lost. Frames still arrive.
+fn lose_majority_of_links(world: &mut World) {
+    world.forget_third();
     let now = world.now;
-    world.dead.insert(3);
-    (1..=2).for_each(|node| world.core(node).link_down(NodeId(3), true, now));
-}
-
-/// Node 3 has been down since the others started.
-fn forget_third(world: &mut World) {
-    world.dead.insert(3);
-    for (node, other) in [(1, 2), (2, 1)] {
-        let (now, core) = (world.now, world.core(node));
-        core.peers = super::super::Peers::new(NodeId(node));
-        core.nodes_changed();
-        core.peers.link_up(NodeId(other), (other as u8).into(), PEER_VERSION, now);
-    }
+    world.core(1).link_down(NodeId(2), false, now);
 }
 
 fn create(path: &str, flags: i32) -> Create<'_> {
@@ -104,26 +88,20 @@ fn reported(world: &mut World) -> Option<MissingLevels> {
 }
 
 #[test]
-fn a_sequence_ends_exactly_whichever_member_is_absent() {
-    let stop_old: fn(&mut World) = |world| {
-        link_as_old(world, 3);
-        stop_third(world);
-    };
-    for prepare in [forget_third, stop_old] {
-        let mut world = with_counter(i32::MAX - 1, prepare);
-        for (node, number) in [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)] {
-            write(&mut world, node, number, &sequential());
-        }
-        world.pass(Millis(100));
-        assert_eq!(names(&mut world, 2), ["n2147483646", "n2147483647"]);
-        let errors = [errors(&mut world, 1), errors(&mut world, 2)].concat();
-        assert_eq!(errors.iter().filter(|&&error| error == REFUSED).count(), 3);
+fn a_sequence_ends_exactly_while_a_member_is_absent() {
+    let mut world = with_counter(i32::MAX - 1, World::forget_third);
+    for (node, number) in [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)] {
+        write(&mut world, node, number, &sequential());
     }
+    world.pass(Millis(100));
+    assert_eq!(names(&mut world, 2), ["n2147483646", "n2147483647"]);
+    let errors = [errors(&mut world, 1), errors(&mut world, 2)].concat();
+    assert_eq!(errors.iter().filter(|&&error| error == REFUSED).count(), 3);
 }
 
 #[test]
-fn while_an_old_member_runs_only_the_writes_that_may_wrap_fail() {
-    let mut world = with_counter(i32::MAX - 1, |world| link_as_old(world, 3));
+fn until_the_level_can_be_set_only_the_writes_that_may_wrap_fail() {
+    let mut world = with_counter(i32::MAX - 1, lose_majority_of_links);
     let multi = Request::Multi(vec![WriteOp::Create(create("/a", 0)), WriteOp::Create(create("/n", 2))]);
     let restore = Request::SetData { path: PATH.into(), data: Some(b"/pieces"), version: HIGH_COUNTERS };
     let writes =
@@ -134,57 +112,32 @@ fn while_an_old_member_runs_only_the_writes_that_may_wrap_fail() {
     }
     assert_eq!(errors(&mut world, 1), [REFUSED, 0, REFUSED, REFUSED, 0]);
     assert_eq!(errors(&mut world, 2), [REFUSED, ErrorCode::NodeExists.code(), REFUSED, REFUSED, 0]);
-    assert_eq!((names(&mut world, 3), level(&mut world)), (vec!["b".to_owned()], Settings::TENANTS));
+    assert_eq!((names(&mut world, 2), level(&mut world)), (vec!["b".to_owned()], Settings::TENANTS));
     assert_eq!(world.core(2).replica.pending(), (0, 0));
 
-    stop_third(&mut world);
+    world.link(1, 2, PEER_VERSION);
     write(&mut world, 2, 6, &sequential());
     world.pass(Millis(100));
     assert_eq!(names(&mut world, 2), ["b", "n2147483647"]);
 }
 
 #[test]
-fn a_new_leader_fails_the_writes_that_are_sent_again() {
-    let mut world = with_counter(i32::MAX, |world| link_as_old(world, 3));
-    world.dead.insert(1);
-    write(&mut world, 2, 1, &sequential());
-    write(&mut world, 2, 2, &Request::Create(create("/b", 0)));
-    world.settle();
-    let now = world.now;
-    (2..=3).for_each(|node| world.core(node).link_down(NodeId(1), true, now));
-    world.pass(Millis(1_000));
-    assert_eq!((errors(&mut world, 2), names(&mut world, 3)), (vec![REFUSED, 0], vec!["b".to_owned()]));
-}
-
-#[test]
-fn old_members_that_the_quorum_needs_are_not_left_behind() {
-    for old in [2..=3, 3..=3] {
-        let mut world = with_counter(i32::MAX, |world| old.clone().for_each(|node| link_as_old(world, node)));
-        let now = world.now;
-        (2..=3).for_each(|node| world.core(1).link_down(NodeId(node), false, now));
-        write(&mut world, 1, 1, &sequential());
-        world.pass(Millis(100));
-        assert_eq!((errors(&mut world, 1), level(&mut world)), (vec![REFUSED], Settings::TENANTS));
-    }
-}
-
-#[test]
 fn the_leader_reports_the_member_that_the_level_waits_for() {
-    let mut world = with_counter(2_000_000_000, |world| link_as_old(world, 3));
+    let mut world = with_counter(2_000_000_000, lose_majority_of_links);
     write(&mut world, 1, 1, &sequential());
     world.pass(Millis(3_000));
     assert_eq!(names(&mut world, 1), ["n2000000000"], "the end is still far");
     let missing = MissingLevels { levels: vec![Settings::BOUNDED_COUNTERS], servers: vec![3.into()] };
     assert_eq!(reported(&mut world), Some(missing));
 
-    world.link(1, 3, PEER_VERSION);
+    world.link(1, 2, PEER_VERSION);
     world.pass(Millis(100));
     assert_eq!((reported(&mut world), level(&mut world)), (None, Settings::BOUNDED_COUNTERS));
 }
 
 #[test]
-fn without_a_high_counter_an_absent_member_may_return_with_its_release() {
-    let mut world = with_counter(5, forget_third);
+fn the_level_is_not_raised_without_a_high_counter() {
+    let mut world = with_counter(5, World::forget_third);
     write(&mut world, 1, 1, &sequential());
     world.pass(Millis(3_000));
     assert_eq!((reported(&mut world), level(&mut world)), (None, Settings::TENANTS));

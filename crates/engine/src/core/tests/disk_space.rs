@@ -1,9 +1,10 @@
 //! Servers whose logs cannot grow.
 
+use ostler_types::NodeId;
 use ostler_types::time::Millis;
 
 use super::{TICK_MS, World};
-use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
+use crate::peer::PeerFrame;
 
 impl World {
     /// Lets time pass while these nodes are full.
@@ -70,13 +71,13 @@ fn a_full_standalone_server_keeps_its_clients() {
 }
 
 #[test]
-fn an_earlier_release_gets_no_report_and_is_not_assumed_to_have_space() {
+fn a_server_without_a_link_is_not_assumed_to_have_space() {
     let mut world = World::led_by_first(3);
-    world.link(2, 3, DISK_REPORT_VERSION - 1);
+    let now = world.now;
+    world.core(3).link_down(NodeId(2), false, now);
     world.pass_full(Millis(5_000), &[3]);
     assert_eq!(world.serving(), [true; 3]);
     assert!(!world.sent.iter().any(|(_, to, frame)| *to == 2 && matches!(frame, PeerFrame::Disk { .. })));
-    assert_eq!(world.core(1).full_voter_in_quorum(), None);
 }
 
 #[test]

@@ -32,16 +32,16 @@ fn servers_campaign_in_sequence_and_four_times_each() {
 #[test]
 fn high_latency_slows_elections_and_spreads_campaigns() {
     let mut world = World::with_rounds();
-    world.muted.insert(3);
+    world.muted.insert(4);
     world.pass(Millis(1_300));
     // Three reports are acknowledged after a second and more, which is two round trips.
-    let commit = world.core(3).applied();
-    for number in world.reports(3).into_iter().take(3) {
-        world.deliver(1, 3, PeerFrame::ReportAck { number, commit }.encode());
+    let commit = world.core(4).applied();
+    for number in world.reports(4).into_iter().take(3) {
+        world.deliver(1, 4, PeerFrame::ReportAck { number, commit }.encode());
     }
     world.pass(TICK_MS);
-    assert_eq!(world.core(3).status().slowness, 3);
-    assert_eq!(stands_after(&mut world, 3, Millis(300)), [1_200, 4_800, 8_400, 12_000]);
+    assert_eq!(world.core(4).status().slowness, 3);
+    assert_eq!(stands_after(&mut world, 4, Millis(300)), [1_200, 6_000, 10_800, 15_600]);
 }
 
 #[test]

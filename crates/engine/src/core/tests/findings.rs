@@ -36,38 +36,32 @@ fn a_survivor_passes_on_the_finding_of_a_failed_server_to_a_leader_that_lacks_it
 }
 
 #[test]
-fn a_verdict_about_a_proxy_reaches_no_server_of_an_earlier_release() {
-    for (version, expected) in [(7, ProxyVerdict::NotAtFault), (8, ProxyVerdict::Failed)] {
-        let mut world = World::new(3);
-        world.link(1, 2, version);
-        world.link(3, 2, version);
-        world.core(1).replicator.campaign();
-        world.pass(Millis(500));
-        world.ask_session(3);
-        world.settle();
-        let (session, generation, slot) = {
-            let state = world.core(1).replica.state().read();
-            state.sessions().map(|(session, row)| (session, row.generation, row.server)).next().unwrap()
-        };
-        let evidence =
-            Evidence { finding: Finding::Gone, proxy: ProxyVerdict::Failed, ..Evidence::default() };
-        world.deliver(
-            3,
-            1,
-            PeerFrame::Findings(vec![SessionEvidence { session, generation, evidence }]).encode(),
-        );
-        // Node 1 passes the finding on once its server has failed.
-        world.dead.insert(3);
-        let now = world.now;
-        [1, 2].into_iter().for_each(|node| world.core(node).link_down(NodeId(3), true, now));
-        world.pass(Millis(1_500));
-        let [logged, received] = [1, 2].map(|node| {
-            let findings = world.core(node).findings.all_mut();
-            findings.are_verdicts_logged |= node == 2;
-            findings.of_expiry((session, generation), slot, false, now)
-        });
-        assert_eq!([logged, received], [Evidence { proxy: expected, ..evidence }; 2], "{version}");
-    }
+fn a_verdict_about_a_proxy_is_passed_on_and_logged() {
+    let mut world = World::new(3);
+    world.core(1).replicator.campaign();
+    world.pass(Millis(500));
+    world.ask_session(3);
+    world.settle();
+    let (session, generation, slot) = {
+        let state = world.core(1).replica.state().read();
+        state.sessions().map(|(session, row)| (session, row.generation, row.server)).next().unwrap()
+    };
+    let evidence = Evidence { finding: Finding::Gone, proxy: ProxyVerdict::Failed, ..Evidence::default() };
+    world.deliver(
+        3,
+        1,
+        PeerFrame::Findings(vec![SessionEvidence { session, generation, evidence }]).encode(),
+    );
+    // Node 1 passes the finding on once its server has failed.
+    world.dead.insert(3);
+    let now = world.now;
+    [1, 2].into_iter().for_each(|node| world.core(node).link_down(NodeId(3), true, now));
+    world.pass(Millis(1_500));
+    let [logged, received] = [1, 2].map(|node| {
+        let findings = world.core(node).findings.all_mut();
+        findings.of_expiry((session, generation), slot, false, now)
+    });
+    assert_eq!([logged, received], [evidence; 2]);
 }
 
 #[test]

@@ -147,19 +147,16 @@ fn write_with_events(world: &mut World, node: u64, sequence: u64, event_cost: u3
 }
 
 #[test]
-fn tickets_are_sent_only_to_a_leader_that_knows_them() {
-    for (version, has_tickets) in [(crate::FAIRNESS_VERSION - 1, false), (crate::FAIRNESS_VERSION, true)] {
-        let mut world = World::led_by_first(2);
-        world.link(1, 2, version);
-        world.ask_session(2);
-        world.settle();
-        write_with_ticket(&mut world, 2, 1);
-        world.settle();
-        let is_match =
-            |frame: &PeerFrame| matches!(frame, PeerFrame::Forward { tickets, .. } if !tickets.is_empty());
-        assert_eq!(frames(&world, 2, 1).any(is_match), has_tickets);
-        assert!(world.core(2).is_settled());
-    }
+fn commands_are_forwarded_with_their_tickets() {
+    let mut world = World::led_by_first(2);
+    world.ask_session(2);
+    world.settle();
+    write_with_ticket(&mut world, 2, 1);
+    world.settle();
+    let is_match =
+        |frame: &PeerFrame| matches!(frame, PeerFrame::Forward { tickets, .. } if !tickets.is_empty());
+    assert!(frames(&world, 2, 1).any(is_match));
+    assert!(world.core(2).is_settled());
 }
 
 #[test]

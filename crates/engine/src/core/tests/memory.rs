@@ -7,7 +7,7 @@ use ostler_types::{NodeId, ServerId};
 
 use super::session_reports::frames;
 use super::{TICK_MS, World};
-use crate::peer::{CAPACITY_VERSION, MEMORY_REPORT_VERSION, PeerFrame};
+use crate::peer::{PeerFrame, VERSION};
 
 impl World {
     /// Lets time pass, while these nodes are short of memory.
@@ -56,15 +56,6 @@ fn the_shortage_of_a_lost_server_expires() {
 }
 
 #[test]
-fn earlier_releases_receive_no_shortage_report() {
-    let mut world = World::led_by_first(3);
-    let now = world.now;
-    world.core(1).link_up(NodeId(2), 2.into(), MEMORY_REPORT_VERSION - 1, now);
-    world.pass_short(Millis(100), &[1]);
-    assert_eq!(world.known_short(), BTreeMap::from([(3, 1.into())]));
-}
-
-#[test]
 fn a_shortage_is_reported_once_a_second() {
     let mut world = World::led_by_first(2);
     world.pass_short(Millis(2_500), &[2]);
@@ -93,26 +84,19 @@ fn each_server_knows_the_least_capacity_of_the_others() {
     assert_eq!(least_after(&[(3, 42)]), third_is_small);
     assert_eq!(least_after(&[(3, 43)]), third_is_small, "a small change is not reported");
     assert_eq!(least_after(&[(3, 1_000)]), ([(2, Some(800)), (1, Some(900)), (2, Some(800))], 8));
-    world.core(1).link_up(NodeId(2), 2.into(), CAPACITY_VERSION, now);
+    world.core(1).link_up(NodeId(2), 2.into(), VERSION, now);
     let least = world.core(1).settings.ensemble.least_capacity().unwrap();
     assert_eq!(least.bytes, Some(800 * MIB), "the other end of a new link may have reported already");
-    world.core(1).link_up(NodeId(3), 3.into(), CAPACITY_VERSION - 1, now);
-    assert_eq!(world.core(1).settings.ensemble.least_capacity().unwrap().bytes, None, "after a downgrade");
 }
 
 #[test]
-fn a_capacity_is_repeated_on_a_new_link_unless_that_leads_to_an_earlier_release() {
-    for (version, expected) in [(CAPACITY_VERSION - 1, 1), (CAPACITY_VERSION, 2)] {
-        let mut world = World::led_by_first(3);
-        let now = world.now;
-        world.core(1).update_capacity(1 << 30, now);
-        world.core(1).link_up(NodeId(2), 2.into(), version, now);
-        world.settle();
-        assert_eq!(
-            frames(&world, 1, 2).filter(|frame| matches!(frame, PeerFrame::Capacity(_))).count(),
-            expected
-        );
-    }
+fn a_capacity_is_repeated_on_a_new_link() {
+    let mut world = World::led_by_first(3);
+    let now = world.now;
+    world.core(1).update_capacity(1 << 30, now);
+    world.core(1).link_up(NodeId(2), 2.into(), VERSION, now);
+    world.settle();
+    assert_eq!(frames(&world, 1, 2).filter(|frame| matches!(frame, PeerFrame::Capacity(_))).count(), 2);
 }
 
 #[test]

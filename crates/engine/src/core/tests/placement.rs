@@ -80,9 +80,8 @@ fn priorities_place_the_leader_until_an_operator_does() {
 #[test]
 fn a_move_to_a_server_that_cannot_lead_is_refused_and_pauses_nothing() {
     type Fault = fn(&mut World);
-    let cases: [(Fault, _); 4] = [
+    let cases: [(Fault, _); 3] = [
         (|world| _ = world.dead.insert(2), Obstacle::Unreachable),
-        (|world| world.link(1, 2, crate::peer::SERVICE_VERSION - 1), Obstacle::OlderRelease),
         (|world| _ = world.stuck.insert(2), Obstacle::SlowDisk),
         (
             |world| world.cores.iter_mut().for_each(|core| core.settings.placement.priority = 0),

@@ -4,7 +4,6 @@ use ostler_wire::Request;
 
 use super::clients::write;
 use super::*;
-use crate::peer::ANY_ID_VERSION;
 
 /// An ensemble whose leader has a client that may reconfigure it.
 fn ensemble(nodes: u64) -> World {
@@ -255,18 +254,6 @@ fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
 }
 
 #[test]
-fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used() {
-    let mut world = ensemble(3);
-    world.link(1, 3, ANY_ID_VERSION - 1);
-    assert!(!world.core(1).settings.ensemble.is_any_id_known());
-    reconfig(&mut world, 1, &[], "", "3");
-    world.pass(Millis(200));
-    let left = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![] };
-    assert!(world.news.contains(&(1, CoreNotice::Nodes(left))));
-    assert!(world.core(1).settings.ensemble.is_any_id_known());
-}
-
-#[test]
 fn a_leader_that_is_to_leave_hands_over_first() {
     let mut world = ensemble(3);
     reconfig(&mut world, 1, &[], "", "1");
@@ -378,14 +365,10 @@ fn the_members_follow_the_edited_lines_of_a_majority() {
 }
 
 #[test]
-fn edited_lines_wait_for_their_servers_and_for_an_upgrade_and_need_reconfig_off() {
+fn edited_lines_wait_for_their_servers_and_need_reconfig_off() {
     let mut world = World::led_by_first(3);
     pass_edited(&mut world, &[1, 2], &[1, 2, 4, 5]);
     assert_eq!(feature_level(&mut world), 1, "half of the new voters are missing");
-    world.link(1, 3, crate::LINES_VERSION - 1);
-    pass_edited(&mut world, &[1, 2], &[1, 2]);
-    assert_eq!(members(&mut world), Some(3));
-    world.link(1, 3, crate::LINES_VERSION);
     pass_edited(&mut world, &[1, 2], &[1, 2]);
     assert_eq!(members(&mut world), Some(2));
 

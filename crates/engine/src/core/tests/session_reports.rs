@@ -106,7 +106,7 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
     let mut world = World::with_rounds();
     passed(&world, 2);
     // The leader counts a report, and cannot be confirmed.
-    world.muted.insert(3);
+    world.muted.extend([3, 4]);
     ask_barrier(&mut world, 2, 1);
     let now = world.now;
     world.core(2).advance(now, now.get() as i64).unwrap();
@@ -315,7 +315,7 @@ fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
     let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
     let (applied, touches) = (world.core(2).applied(), vec![(session, 0)]);
     let report =
-        Report { number: 99, clock: Some(now), heard_through_age_ms: 0, applied, checkpoint: None, touches };
+        Report { number: 99, clock: now, heard_through_age_ms: 0, applied, checkpoint: None, touches };
     world.deliver(2, 1, PeerFrame::Report(report).encode());
     world.settle();
     assert_eq!(world.core(1).deadlines(now), [(now + Millis(4_000), session)]);
@@ -365,7 +365,7 @@ fn an_overlapping_round_starts_after_a_pause_if_requested() {
 #[test]
 fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
     let mut world = World::with_rounds();
-    world.muted.extend([2, 3]);
+    world.muted.extend([2, 3, 4]);
     let now = world.now;
     world.core(1).frame(NodeId(2), PeerFrame::Report(Report::default()).encode(), now).unwrap();
     world.skip(Millis(7));
@@ -379,7 +379,7 @@ fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
 #[test]
 fn the_confirmation_of_a_round_counts_for_those_before_it() {
     let mut world = World::with_rounds();
-    world.dead.extend([2, 3]);
+    world.dead.extend([2, 3, 4]);
     // Each report has a round of its own.
     for node in [2, 3] {
         world.deliver(node, 1, PeerFrame::Report(Report { number: node, ..Report::default() }).encode());

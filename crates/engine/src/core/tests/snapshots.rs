@@ -4,7 +4,6 @@ use ostler_replication::{MembershipEntry, Step};
 
 use super::session_reports::{ask_barrier, frames, last_report};
 use super::*;
-use crate::peer::ANY_ID_VERSION;
 
 /// Node 1 leads, and node 3 lacks entries that only a snapshot has.
 pub(super) fn with_third_far_behind() -> World {
@@ -165,14 +164,12 @@ fn a_transfer_continues_if_the_next_leader_offers_the_same_snapshot() {
 #[test]
 fn a_snapshot_replaces_the_members_and_the_entries_that_wait() {
     let mut world = World::led_by_first(3);
-    world.link(2, 3, ANY_ID_VERSION - 1);
     world.behind.insert(2);
     world.ask_session(1);
     world.settle();
-    assert!(world.core(2).has_backlog() && !world.core(2).settings.ensemble.is_any_id_known());
+    assert!(world.core(2).has_backlog());
     install_on_second(&mut world);
     assert_eq!(world.core(2).status().membership.voters, [1, 2].map(NodeId));
-    assert!(world.core(2).settings.ensemble.is_any_id_known(), "the server of the earlier release has left");
     assert!(!world.core(2).has_backlog());
 }
 

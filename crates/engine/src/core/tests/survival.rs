@@ -70,21 +70,18 @@ fn the_counts_of_a_healthy_ensemble_are_steady() {
 }
 
 #[test]
-fn one_write_reveals_a_hung_disk_of_any_release() {
-    for version in [PEER_VERSION, crate::peer::SERVICE_VERSION - 1] {
-        let mut world = World::led_by_first(3);
-        world.link(1, 3, version);
-        world.pass(Millis(1_000));
-        let before = world.core(3).status().durable_zxid;
-        world.stuck.insert(3);
-        world.ask_session(1);
-        world.settle();
-        assert_eq!(world.core(3).status().durable_zxid, before);
-        assert!(world.core(2).status().durable_zxid > before);
-        world.pass(Millis(3_000));
-        assert_eq!(world.survival(1).fault(3), Some(Fault::Lagging));
-        assert_eq!((world.survival(1).can_stop(2), world.survival(1).can_stop(3)), (false, true));
-    }
+fn one_write_reveals_a_hung_disk() {
+    let mut world = World::led_by_first(3);
+    world.pass(Millis(1_000));
+    let before = world.core(3).status().durable_zxid;
+    world.stuck.insert(3);
+    world.ask_session(1);
+    world.settle();
+    assert_eq!(world.core(3).status().durable_zxid, before);
+    assert!(world.core(2).status().durable_zxid > before);
+    world.pass(Millis(3_000));
+    assert_eq!(world.survival(1).fault(3), Some(Fault::Lagging));
+    assert_eq!((world.survival(1).can_stop(2), world.survival(1).can_stop(3)), (false, true));
 }
 
 #[test]
@@ -111,7 +108,8 @@ fn the_replacement_of_an_empty_disk_does_not_count_before_it_votes() {
     world.core(1).uninitialized_peer(3.into(), NodeId(4), now);
     world.pass(Millis(300));
     let now = world.now;
-    world.core(1).link_up(NodeId(4), 3.into(), crate::peer::SERVICE_VERSION - 1, now);
+    world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
+    world.core(1).frame(NodeId(4), PeerFrame::Service(Box::default()).encode(), now).unwrap();
     world.pass(Millis(1_000));
     let view = world.core(1).settings.ensemble.service();
     assert_eq!(view.member(NodeId(4)).unwrap().fault, Some(Fault::Joining));

@@ -16,7 +16,6 @@ impl Frontend {
         }
         if self.proxies.take_keepalive(now) {
             self.send_keepalives();
-            self.renew_tickets();
         }
     }
 
@@ -40,16 +39,6 @@ impl Frontend {
         for token in self.long_replies.preparing() {
             if self.connections.is_current(token) {
                 handle!(self, token.id).send_empty_notice();
-            }
-        }
-    }
-
-    fn renew_tickets(&mut self) {
-        if self.proxies.switch_tickets(&self.settings.ensemble) {
-            for id in self.connection_ids() {
-                if self.proxies.send_ticket(&mut self.connections[id], &self.settings.auth) {
-                    handle!(self, id).flush();
-                }
             }
         }
     }

@@ -21,13 +21,12 @@ use ostler_wire::proxy::{
     Hello, MemberAddress, MoveReason, Notice, ReplyWindow, Status, StatusDetails, Traits, WatchModes, Welcome,
 };
 
+use crate::AuthSettings;
 use crate::frontend::connection::{Connection, ConnectionEnd};
 use crate::frontend::limits::handle::ConnectionMut;
 use crate::frontend::session::login::{self, Login};
 use crate::frontend::stats::audit;
 use crate::frontend::{Admission, FrontendSettings};
-use crate::peer::BOUND_TICKETS_VERSION;
-use crate::{AuthSettings, EnsembleView};
 
 use replay::Replay;
 pub use tickets::{Authenticator, Mac};
@@ -70,8 +69,6 @@ pub(in crate::frontend) struct Proxies {
     /// Set if a connection may receive progress notices.
     has_connections: bool,
     keepalives_due: MonoTime,
-    /// Whether the tickets that this frontend has issued are unbound.
-    has_unbound_tickets: bool,
     /// The time and [`State::history_appended`] at the last notice to idle connections.
     last_notice: (MonoTime, u64),
 }
@@ -396,19 +393,13 @@ impl Proxies {
         Some(Tickets { authenticator, mechanism: &auth.sasl.as_ref()?.mechanism, session })
     }
 
-    /// Returns whether the connection has a ticket.
-    pub(in crate::frontend) fn send_ticket(&self, connection: &mut Connection, auth: &AuthSettings) -> bool {
+    fn send_ticket(&self, connection: &mut Connection, auth: &AuthSettings) {
         let Connection { session, resumable, .. } = &*connection;
         let grant = resumable.as_ref().and_then(|it| it.grant.as_ref()).filter(|_| session.is_established());
-        let ticket =
-            grant.and_then(|grant| self.tickets(session.id(), auth)?.issue(grant, !self.has_unbound_tickets));
-        ticket.inspect(|ticket| connection.notify_proxy(&Notice::LoggedIn { ticket })).is_some()
-    }
-
-    /// Returns whether all tickets must be sent again, because the first member of release 0.4 has appeared or the last was upgraded.
-    pub(in crate::frontend) fn switch_tickets(&mut self, ensemble: &EnsembleView) -> bool {
-        let are_unbound = !ensemble.supports(BOUND_TICKETS_VERSION);
-        std::mem::replace(&mut self.has_unbound_tickets, are_unbound) != are_unbound
+        let ticket = grant.and_then(|grant| self.tickets(session.id(), auth)?.issue(grant));
+        if let Some(ticket) = &ticket {
+            connection.notify_proxy(&Notice::LoggedIn { ticket });
+        }
     }
 }
 

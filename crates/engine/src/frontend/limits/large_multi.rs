@@ -33,7 +33,7 @@ pub enum Oversize {
     MultiLimit,
     /// One operation of such a multi exceeds `jute.maxbuffer`.
     Operation,
-    /// This member has not reported its memory: it runs an older release, or has been down since this server started.
+    /// This member has not reported its memory: it has been down since this server started.
     Unreported(Option<ServerId>),
     /// This member lacks the memory.
     Memory(Option<ServerId>),

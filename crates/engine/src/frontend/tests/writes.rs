@@ -106,24 +106,21 @@ fn writes_in_flight_count_with_their_size_in_the_log() {
     assert_eq!((frontend.commands.count(), frontend.flow.held_bytes()), (3, frontend.commands.len()));
 }
 
-/// Older releases cannot decode this flag.
 #[test]
-fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_ids() {
+fn only_a_reconfig_with_a_large_id_is_marked() {
     let reconfig = |id: u32| Request::Reconfig {
         joining: Some(format!("server.{id}=10.0.0.2:2888:3888").into()),
         leaving: None,
         new_members: None,
         config_id: -1,
     };
-    for (request, mark_bytes) in [(write(), 0), (reconfig(254), 0), (reconfig(255), 1)] {
-        let [among_old, among_new] = [false, true].map(|is_known| {
-            let (mut frontend, _inbox, id) = with_session();
-            frontend.settings.ensemble.set_oldest_version((!is_known).then_some(1));
-            send(&mut frontend, id, &request, START);
-            frontend.commands.len()
-        });
-        assert_eq!(among_new, among_old + mark_bytes, "{request:?}");
-    }
+    let bytes_beyond_request = |request: Request<'_>| {
+        let (mut frontend, _inbox, id) = with_session();
+        send(&mut frontend, id, &request, START);
+        frontend.commands.len() - encoded(&request).len()
+    };
+    let [plain, short_id, large_id] = [write(), reconfig(254), reconfig(255)].map(bytes_beyond_request);
+    assert_eq!([short_id, large_id], [plain, plain + 1]);
 }
 
 #[test]

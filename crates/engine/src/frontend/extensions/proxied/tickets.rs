@@ -1,7 +1,7 @@
 //! Login tickets, with which a proxy restores the SASL user of a session on another server (protocol, "Proxied connections").
 //!
 //! A ticket is valid only while a new login would succeed: it is bound to the user's password, and ends with a Kerberos ticket.
-//! Release 0.4 knows only *unbound* tickets, so those are issued while a member runs it.
+//! The *unbound* tickets of release 0.4 are accepted, but not issued.
 
 use std::time::Duration;
 
@@ -52,13 +52,8 @@ impl Tickets<'_> {
         lifetime_ms.map_or(i64::MAX, |ms| self.authenticator.wall_ms().saturating_add(ms))
     }
 
-    pub(super) fn issue(
-        &self,
-        Grant { user, credential, until_ms }: &Grant,
-        is_bound: bool,
-    ) -> Option<Vec<u8>> {
-        let binding = [&[BOUND][..], &until_ms.to_be_bytes()].concat();
-        let body = [if is_bound { &binding[..] } else { &[] }, user.as_bytes()].concat();
+    pub(super) fn issue(&self, Grant { user, credential, until_ms }: &Grant) -> Option<Vec<u8>> {
+        let body = [&[BOUND][..], &until_ms.to_be_bytes(), user.as_bytes()].concat();
         let ticket = [&self.macs(&body, credential.as_bytes()).first()?[..], &body].concat();
         (ticket.len() <= MAX_TICKET_BYTES).then_some(ticket)
     }
@@ -93,8 +88,6 @@ mod tests {
     use sha2::Digest as _;
 
     use super::*;
-    use crate::frontend::ProxySupport;
-    use crate::frontend::tests::{S, START, answers, with_session};
 
     /// A server's secrets, clock and users, and a session.
     #[derive(Clone, Copy)]
@@ -125,15 +118,16 @@ mod tests {
         }
 
         fn issue(self, is_bound: bool) -> Option<Vec<u8>> {
+            if !is_bound {
+                let mac = self.macs(b"ostler login ticket\0\0\0\0\0\0\0\0\x07bob")[0];
+                return Some([&mac[..], b"bob"].concat());
+            }
             self.with(|tickets| {
-                tickets.issue(
-                    &tickets.grant(
-                        "bob",
-                        tickets.mechanism.credentials("bob")[0],
-                        Some(Duration::from_secs(1)),
-                    ),
-                    is_bound,
-                )
+                tickets.issue(&tickets.grant(
+                    "bob",
+                    tickets.mechanism.credentials("bob")[0],
+                    Some(Duration::from_secs(1)),
+                ))
             })
         }
 
@@ -170,8 +164,8 @@ mod tests {
         for (len, expected) in [(longest, Some(MAX_TICKET_BYTES)), (longest + 1, None)] {
             let user = "u".repeat(len);
             let server = Server(ISSUER.0, 0, format!(r#"user_{user}="his""#).leak(), 7);
-            let ticket = server
-                .with(|tickets| tickets.issue(&tickets.grant(&user, Credential::default(), None), true));
+            let ticket =
+                server.with(|tickets| tickets.issue(&tickets.grant(&user, Credential::default(), None)));
             assert_eq!(ticket.map(|ticket| ticket.len()), expected);
         }
     }
@@ -188,31 +182,5 @@ mod tests {
                 assert!(at == 32 || !ISSUER.accepts(&[&ticket[..32], rest].concat()), "{at}");
             }
         }
-    }
-
-    #[test]
-    fn a_proxy_gets_unbound_tickets_only_while_a_member_needs_them() {
-        let (frontend, _inbox, id) = with_session();
-        let mut frontend = frontend.with_proxy_support(ProxySupport::new(1, Some(Box::new(ISSUER))));
-        let mechanism = ISSUER.with(|tickets| tickets.mechanism.clone());
-        frontend.settings.auth.sasl =
-            Some(crate::SaslSettings { mechanism, super_users: Vec::new(), allows_failed_clients: false });
-        let (connection, settings) = (&mut frontend.connections[id], &frontend.settings);
-        frontend.proxies.accept_hello(connection, settings, Default::default(), None, S).unwrap();
-        frontend.proxies.report_login(connection, Some("bob"), &settings.auth);
-        let mut now = START;
-        for (oldest, expected) in [(9, Some(true)), (9, None), (8, Some(false)), (8, None), (9, Some(true))] {
-            frontend.settings.ensemble.set_oldest_version(Some(oldest));
-            now += super::super::KEEPALIVE_INTERVAL;
-            frontend.tick(now);
-            let logged_in = answers(&mut frontend, id).into_iter().find(|(kind, _)| *kind == 4);
-            assert_eq!(logged_in.map(|(_, body)| body[4 + size_of::<Mac>()] == BOUND), expected);
-        }
-    }
-
-    #[test]
-    fn an_unbound_ticket_has_the_format_of_release_0_4() {
-        let mac = ISSUER.macs(b"ostler login ticket\0\0\0\0\0\0\0\0\x07bob")[0];
-        assert_eq!(ISSUER.issue(false), Some([&mac[..], b"bob"].concat()));
     }
 }

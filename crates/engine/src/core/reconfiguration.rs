@@ -188,7 +188,10 @@ impl Reconfiguration {
             let matched = inputs.matched.get(&node).map_or(0, |matched| matched.0);
             matched > 0 && matched + CAUGHT_UP_ENTRIES >= last.0
         };
-        let step = |awaits_absent| members.next_step(peers.own(), node_of, is_caught_up, awaits_absent);
+        let is_responsive = |node| peers.is_heard(node, now);
+        let step = |awaits_absent| {
+            members.next_step(peers.own(), node_of, is_caught_up, is_responsive, awaits_absent)
+        };
         let is_early = self.accepted != inputs.begun() || now.since(self.accepted_at) < AWAIT_ABSENT_MS;
         let next = step(is_early);
         let Step::Wait { absent, .. } = &next else { return next };

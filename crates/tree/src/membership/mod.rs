@@ -344,7 +344,7 @@ mod tests {
     fn a_server_does_not_join_with_the_node_of_another_or_with_none() {
         let mut membership = membership();
         membership.members.insert(Slot(4), Member { node: None, spec: ServerSpec::parse("d:1:2").unwrap() });
-        let step = |node| membership.next_step(NodeId(1), |_| Some(node), |_| true, false);
+        let step = |node| membership.next_step(NodeId(1), |_| Some(node), |_| true, |_| true, false);
         assert_eq!([NodeId(2), NodeId::NONE].map(step), [Step::Idle, Step::Idle]);
         let change = MembershipChange::AddLearner { node: NodeId(4) };
         assert_eq!(step(NodeId(4)), Step::Change { change, server: Some(Slot(4)) });
@@ -356,13 +356,16 @@ mod tests {
         membership.members.insert(Slot(4), Member { node: None, spec: ServerSpec::parse("d:1:2").unwrap() });
         let change = MembershipChange::AddLearner { node: NodeId(4) };
         membership.apply(change, None);
-        let step = membership.next_step(NodeId(1), |_| Some(NodeId(4)), |_| true, false);
+        let step = membership.next_step(NodeId(1), |_| Some(NodeId(4)), |_| true, |_| true, false);
         assert_eq!(step, Step::Change { change, server: Some(Slot(4)) });
     }
 
     #[test]
     fn a_standalone_server_has_no_step_to_take() {
-        assert_eq!(Membership::default().next_step(NodeId(1), |_| None, |_| true, false), Step::Idle);
+        assert_eq!(
+            Membership::default().next_step(NodeId(1), |_| None, |_| true, |_| true, false),
+            Step::Idle
+        );
     }
 
     #[test]

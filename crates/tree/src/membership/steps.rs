@@ -43,13 +43,14 @@ impl Membership {
     /// change.
     ///
     /// `node_of` returns the node of a connected server. `caught_up` returns whether a learner has enough of the log to
-    /// vote. With `await_absent`, no node leaves before every target server has connected. Otherwise a majority of the
-    /// target voters is enough, as in ZooKeeper.
+    /// vote. Nodes for which `is_responsive` is false leave first. With `await_absent`, no node leaves before every target
+    /// server has connected. Otherwise a majority of the target voters is enough, as in ZooKeeper.
     pub fn next_step(
         &self,
         leader: NodeId,
         node_of: impl Fn(Slot) -> Option<NodeId>,
         caught_up: impl Fn(NodeId) -> bool,
+        is_responsive: impl Fn(NodeId) -> bool,
         await_absent: bool,
     ) -> Step {
         if self.members.is_empty() {
@@ -75,7 +76,7 @@ impl Membership {
             return Step::Wait { absent, behind };
         }
         let done = if is_pending { Step::Finish } else { Step::Idle };
-        self.next_removal(&wanted, leader).unwrap_or(done)
+        self.next_removal(&wanted, leader, is_responsive).unwrap_or(done)
     }
 
     /// Finds a participating node that no entry has bound to a server, and repeats its entry with the server.
@@ -113,10 +114,18 @@ impl Membership {
     }
 
     /// Returns the next node to demote or remove. The leader transfers leadership before it is demoted itself.
-    fn next_removal(&self, wanted: &BTreeMap<Slot, Member>, leader: NodeId) -> Option<Step> {
+    fn next_removal(
+        &self,
+        wanted: &BTreeMap<Slot, Member>,
+        leader: NodeId,
+        is_responsive: impl Fn(NodeId) -> bool,
+    ) -> Option<Step> {
         let votes =
             |node: NodeId| wanted.values().find(|member| member.node == Some(node)).map(|m| m.spec.votes());
-        for &node in self.learners.iter().chain(&self.voters).filter(|&&node| node != leader) {
+        // The demotion of a responsive voter could otherwise leave the silent ones with half of the votes.
+        let (responsive, silent): (Vec<NodeId>, Vec<NodeId>) =
+            self.voters.iter().partition(|&&node| is_responsive(node));
+        for &node in self.learners.iter().chain(&silent).chain(&responsive).filter(|&&node| node != leader) {
             let change = match votes(node) {
                 Some(false) if self.voters.contains(&node) => MembershipChange::AddLearner { node },
                 Some(_) => continue,

@@ -112,6 +112,7 @@ impl Leader {
             self.node,
             |server| self.disks.get(&server.0).copied().filter(|_| !late.contains(&server.0)),
             |_| *lag == 0,
+            |_| true,
             *patient,
         )
     }

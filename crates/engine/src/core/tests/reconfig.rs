@@ -65,6 +65,24 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
 }
 
 #[test]
+fn a_dead_voter_leaves_before_a_live_one() {
+    // A frozen process keeps its links.
+    for (dead, live, is_frozen) in [(2, 3, false), (3, 2, false), (2, 3, true), (3, 2, true)] {
+        let mut world = ensemble(5);
+        world.dead.extend([dead, 5]);
+        if !is_frozen {
+            let now = world.now;
+            [dead, 5].into_iter().for_each(|node| world.core(1).link_down(NodeId(node), true, now));
+        }
+        world.pass(Millis(3_500));
+        reconfig(&mut world, 1, &[], "", &format!("{dead},{live}"));
+        world.pass(Millis(500));
+        let expected = (Some(3), [vec![1, 4, 5], vec![]]);
+        assert_eq!((members(&mut world), nodes(&mut world)), expected, "server {dead}, frozen: {is_frozen}");
+    }
+}
+
+#[test]
 fn a_removal_that_is_applied_while_the_log_is_read_is_reported() {
     let (add, remove) = (0, 1);
     for (steps, is_removed) in

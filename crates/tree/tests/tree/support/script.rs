@@ -204,6 +204,7 @@ impl Runner {
                     NodeId(words.number(1)),
                     |server| come.get(&server).copied(),
                     |node| !behind.contains(&node),
+                    |_| true,
                     words.has("await"),
                 );
                 return output.push(format!("{step:?}"));

@@ -10,11 +10,12 @@ use tokio::time::timeout;
 
 use crate::hello::{Refusal, RefusalCode};
 use crate::membership::PeerAddress;
+use crate::resolver::{Resolved, Resolver};
 use crate::shared::{Shared, Subject};
-use crate::socket::{Stream, resolve_host};
+use crate::socket::Stream;
 use crate::tls::TlsHandshaker;
 
-/// Timeout for resolving a certificate's names while the peer waits for an answer.
+/// Timeout for resolving a certificate's names while the peer waits for an answer. A later result serves its next attempt.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of a certificate's names that are resolved.
@@ -67,7 +68,7 @@ pub async fn check(
     if check == NameCheck::Told && !shared.should_log(Subject::Certificate(server_id), &reason) {
         return Ok(());
     }
-    let is_same = timeout(LOOKUP_TIMEOUT, is_same_host(&names, &homes, address.ip()));
+    let is_same = timeout(LOOKUP_TIMEOUT, is_same_host(&shared.resolver, &names, &homes, address.ip()));
     if tls.names.looks_up && is_same.await == Ok(true) {
         return Ok(());
     }
@@ -96,15 +97,20 @@ fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> Str
 
 /// Returns whether both a name in the certificate and a membership address resolve to `ip`. This lets a certificate for
 /// a host name match a `server.N` line with an IP address, and vice versa.
-async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
-    let names = names.iter().map(String::as_str).filter(|name| !name.contains('*'));
-    resolves_to(ip, homes.iter().map(|home| home.host.as_str())).await && resolves_to(ip, names).await
+async fn is_same_host(resolver: &Resolver, names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
+    let names = names.iter().filter(|name| !name.contains('*'));
+    let names = names.map(|name| PeerAddress { host: name.clone(), port: 0 });
+    resolves_to(resolver, ip, homes.iter().cloned()).await && resolves_to(resolver, ip, names).await
 }
 
-async fn resolves_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
+async fn resolves_to(resolver: &Resolver, ip: IpAddr, hosts: impl Iterator<Item = PeerAddress>) -> bool {
     for host in hosts.take(MAX_NAMES) {
-        let found = resolve_host(PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
-        if found.iter().any(|address| address.ip().to_canonical() == ip.to_canonical()) {
+        let found = resolver.resolve(&host).await.ok().filter(Resolved::is_current);
+        if found
+            .iter()
+            .flat_map(|found| &found.addresses)
+            .any(|address| address.ip().to_canonical() == ip.to_canonical())
+        {
             return true;
         }
     }

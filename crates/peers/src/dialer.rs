@@ -344,7 +344,7 @@ impl Dialer {
             let Some(linked) = linked.filter(|linked| linked.route == Route::Dialed) else { continue };
             let (target, mut addresses) = (self.target.borrow().clone(), Vec::new());
             for name in &target.addresses {
-                let found = self.shared.resolver.resolve(name, socket::resolve_host(name.clone())).await;
+                let found = self.shared.resolver.resolve(name).await;
                 addresses.extend(found.into_iter().flat_map(|found| found.addresses));
             }
             if addresses.iter().all(|address| address.ip() != linked.address.ip()) {
@@ -631,8 +631,7 @@ pub(crate) async fn connect_to_any(
 ) -> Result<OutboundConnection, DialError> {
     let mut failed = None;
     for configured in &target.addresses {
-        let found = match shared.resolver.resolve(configured, socket::resolve_host(configured.clone())).await
-        {
+        let found = match shared.resolver.resolve(configured).await {
             Ok(found) => found,
             Err(error) => {
                 failed.get_or_insert(DialError::LookUp { host: configured.host.clone(), error });

@@ -11,8 +11,8 @@ use ostler_platform::listen::{self, ListenError, PortUse};
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
 
+use crate::resolver::lookup;
 use crate::shared::Shared;
-use crate::socket::resolve_host;
 use crate::{PeerAddress, incoming};
 
 /// Listen backlog of the quorum port.
@@ -109,7 +109,7 @@ impl OpenPorts {
         let found = match &address.host {
             // If the lookup fails, the bind fails too and reports the error.
             Some(host) => {
-                resolve_host(PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
+                lookup(PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
             }
             None => Vec::new(),
         };

@@ -59,11 +59,68 @@ impl Shared {
             }
             _ => return Ok(()),
         };
+        if let Some(home) = self.membership.homes(theirs).iter().find(|home| self.resolver.is_pending(home)) {
+            let reason = format!(
+                "server {mine} is waiting for the address of server {theirs}: its lookup of {} has not finished; remedy, \
+                 if this persists: check that each name server in /etc/resolv.conf of server {mine} answers",
+                home.host
+            );
+            return Err(Refusal { code: RefusalCode::Unreachable, reason });
+        }
         let reason = format!(
             "a process at {source} runs as server {theirs}, but has no vote: it is not at the address that server {mine} \
              has for it, {cause}; if it is a copy, stop it. If its name has a new IP address, wait for DNS. If the \
              server has moved, change its address with reconfig or in the server.N lines of the others{setting}"
         );
         Err(Refusal { code: RefusalCode::Unreachable, reason })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::oneshot;
+    use tokio::task::{LocalSet, yield_now};
+
+    use super::*;
+    use crate::testing::myself;
+    use crate::{Hello, KnownServers, PeerAddress, PeerStatus};
+
+    /// Server 2 is a voter with a host name.
+    struct Named(PeerAddress);
+
+    impl KnownServers for Named {
+        fn standing(&self, _: &Hello) -> Result<PeerStatus, Refusal> {
+            Ok(PeerStatus::Member)
+        }
+
+        fn homes(&self, _: ServerId) -> Vec<PeerAddress> {
+            vec![self.0.clone()]
+        }
+
+        fn admits(&self, _: ServerId, location: Location) -> bool {
+            location == Location::Listed
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_is_not_called_a_copy_while_the_lookup_of_its_name_is_pending() {
+        let (name, (answer, late)) = (PeerAddress { host: "zk2".to_owned(), port: 1 }, oneshot::channel());
+        let (mut shared, _events) = crate::tests::shared();
+        shared.membership = Arc::new(Named(name.clone()));
+        let reason = || shared.check_offer(&myself(2), [127, 0, 0, 2].into()).unwrap_err().reason;
+        let test = async {
+            let lookup = shared.resolver.resolve_with(&name, async { late.await.unwrap() });
+            assert!(timeout(std::time::Duration::ZERO, lookup).await.is_err());
+            shared.offers.dial_failed(2.into(), Vec::new());
+            assert!(reason().contains("its lookup of zk2 has not finished") && !reason().contains("copy"));
+            answer.send(Ok(vec![([127, 0, 0, 3], 1).into()])).unwrap();
+            while shared.resolver.is_pending(&name) {
+                yield_now().await;
+            }
+            assert!(reason().contains("if it is a copy"));
+        };
+        LocalSet::new().run_until(test).await;
     }
 }

@@ -19,7 +19,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{MissedTickBehavior, interval_at, timeout};
 use tokio_rustls::TlsStream;
 
-use crate::PeerAddress;
 use crate::tls_error::explain_io_error;
 
 /// A connection to another server.
@@ -190,8 +189,6 @@ const UNSENT_BYTES: u32 = 128 << 10;
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of overlapping attempts to connect to one address.
 pub const CONNECT_ATTEMPTS: usize = 4;
-/// Timeout for a DNS lookup, which delays only the link to that server.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits for the next connection.
 pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
@@ -240,14 +237,6 @@ async fn first_to_finish<F: Future>(mut start: impl FnMut() -> F) -> F::Output {
         }
     })
     .await
-}
-
-/// Resolves a host name.
-pub async fn resolve_host(address: PeerAddress) -> io::Result<Vec<SocketAddr>> {
-    match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.as_str(), address.port))).await {
-        Ok(found) => Ok(found?.collect()),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "DNS lookup timed out")),
-    }
 }
 
 /// Extends the TCP timeout for a peer that may block on its disk.

@@ -24,6 +24,20 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The arguments of Ostler that precede the configuration file.
 pub const SERVE: [&str; 2] = ["serve", "--stop-on-eof"];
 
+/// Makes the directory `$0` read-only except for `data`, and runs a command. `ip netns exec` provides the mount namespace.
+const READ_ONLY: &str =
+    r#"mount --bind "$0/data" "$0/data"; mount --rbind "$0" "$0"; mount -o remount,bind,ro "$0"; exec "$@""#;
+
+/// The fate of a server's changes to its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigMode {
+    Writable,
+    /// Only for a server in a namespace.
+    ReadOnly,
+    /// The file is generated anew for each start, as by the entry point of a container.
+    Regenerated,
+}
+
 /// A server, running or not.
 #[derive(Debug)]
 pub struct Server {
@@ -36,6 +50,7 @@ pub struct Server {
     binary: PathBuf,
     /// The arguments that precede the configuration file.
     pub arguments: Vec<String>,
+    pub mode: ConfigMode,
     /// Whether it runs in a namespace of its own.
     isolated: bool,
     /// Control of disk and clock faults, if the preload library is used.
@@ -64,6 +79,7 @@ impl Server {
             home,
             binary,
             arguments,
+            mode: ConfigMode::Writable,
             isolated,
             control,
             child: None,
@@ -81,8 +97,19 @@ impl Server {
     /// Writes its configuration.
     pub fn configure(&self, settings: &str) -> Result<()> {
         let text = format!("dataDir={}\n{settings}", self.data().display());
-        file(&self.config(), fs::write(self.config(), text))?;
+        file(&self.template(), fs::write(self.template(), text))?;
+        self.generate_config()?;
         self.name()
+    }
+
+    /// Replaces the file atomically, because a running server reads it too.
+    fn generate_config(&self) -> Result<()> {
+        let next = self.home.join("next.cfg");
+        file(&next, fs::copy(self.template(), &next).and_then(|_| fs::rename(&next, self.config())))
+    }
+
+    fn template(&self) -> PathBuf {
+        self.home.join("template.cfg")
     }
 
     /// Writes the server id file.
@@ -126,6 +153,11 @@ impl Server {
     pub fn start(&mut self) -> Result<()> {
         let log = || file(&self.log_file(), File::options().append(true).create(true).open(self.log_file()));
         let mut command = if self.isolated { Network::inside(self.id) } else { Command::new("setpriv") };
+        match self.mode {
+            ConfigMode::Writable => {}
+            ConfigMode::ReadOnly => _ = command.args(["sh", "-ec", READ_ONLY]).arg(&self.home),
+            ConfigMode::Regenerated => self.generate_config()?,
+        }
         if self.isolated {
             command.arg("setpriv");
         }

@@ -40,6 +40,13 @@ pub struct Arguments {
     /// provides it
     #[arg(long, value_name = "CLASSPATH")]
     pub zookeeper: Option<String>,
+    /// Run ZooKeeper instead of Ostler, as a control. Plans with steps that need Ostler are left out
+    #[arg(long, requires = "zookeeper")]
+    pub control: bool,
+    /// Java class path of the cases in compat/curator. Without it, Curator's clients are left out. The script
+    /// testing/faults/lifecycle provides it
+    #[arg(long, value_name = "CLASSPATH")]
+    pub curator: Option<String>,
     /// The repository's directory `packaging`. Without it, no server is started by zkServer.sh. The script
     /// testing/faults/lifecycle provides it
     #[arg(long, value_name = "DIR")]

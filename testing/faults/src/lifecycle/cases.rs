@@ -85,6 +85,58 @@ pub const CASES: &[(&str, &str)] = &[
          switch server-sasl; switch learner-sasl; switch quorum-sasl",
     ),
     ("rolling-changes", "form 1,2,3; roll setting; roll tls"),
+    (
+        "clones-behind-a-firewall",
+        "with reconfig; with secret-file; with listen-all; form 1,2,3; image 1,2,3; firewall on; protect 6,7,8; \
+         start 6,7,8; lines 6,7,8; stop 6; start 6; stop 7; start 7; stop 8; start 8; await-service 6,7,8; join 9; \
+         await-service 9; firewall off; stop 1,2,3; start 1,2,3; await-service 1,2,3",
+    ),
+    (
+        "copy-names-two-originals",
+        "form 1,2,3,4,5; stop 1,2,3,4,5; image 1,2,3; lines 6,7,8 naming 4,5; start 6,7,8; await-service 6,7,8; \
+         start 4,5; start 1,2,3; await-service 1,2,3,4,5",
+    ),
+    (
+        "renumbered-with-old-files",
+        "with reconfig; with secret-file; with listen-all; form 1,2,3; transfer 1,2,3; start 6,7,8; lines 6,7,8; \
+         stop 6; start 6; stop 7; start 7; stop 8; start 8; stop 6,7,8; start 6,7,8; await-service 6,7,8",
+    ),
+    (
+        "move-called-off",
+        "with reconfig; with secret-file; form 1,2,3; transfer 1,2,3; lines 6,7,8; crash 6,7,8; transfer 6,7,8; right-lines",
+    ),
+    ("one-new-host", "with reconfig; with secret-file; form 1,2,3; stop 1,2,3; transfer 3; right-lines"),
+    (
+        "three-of-five-move",
+        "with reconfig; with secret-file; form 1,2,3,4,5; stop 1,2,3,4,5; transfer 1,2,3; abandon 4,5; stop 8; await-service 6,7",
+    ),
+    (
+        "old-volumes-return",
+        "with reconfig; with secret-file; form 1,2,3; restart 2; restart 3; swap-volume 2; swap-volume 3; swap-volume 2,3",
+    ),
+    ("invalid-names", "with reconfig; with secret-file; with invalid-names; form 1,2,3; settle; restart 1"),
+    (
+        "disk-left-behind",
+        "with reconfig; with read-only; form 1,2,3; settle; move-leader 1; move 3; partition 2,3 for 10s; reboot 2",
+    ),
+    ("standalone-clone-shares-store", "with store; form 1; image 1; start 6; await-service 1,6"),
+    (
+        "upgrade-relocated",
+        "install old; with reconfig; form 1,2,3; transfer 1,2,3; lines 6,7,8; start 6,7,8; await-service 6,7,8; upgrade-all",
+    ),
+    (
+        "upgrade-with-placeholder",
+        "install old; with reconfig; form 1,2,3,4,5; stop 1,2,3,4,5; transfer 1,2,3,4,5; lines 6,7,8,9,10; start 6,7,8,9; \
+         await-service 6,7,8,9; upgrade-all",
+    ),
+    (
+        "upgrade-with-outdated-files",
+        "install old; with reconfig; with read-only; form 1,2,3; reconfig 3,4,5; upgrade-all",
+    ),
+    (
+        "staging-beside-production",
+        "with reconfig; with secret-file; with store; form 1,2,3; lab 1,2,3 copy 1,2,3; in-lab members 1,2,3,4,5; curator",
+    ),
 ];
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub enum Check {
     Veto,
     Renewal,
     Recovery,
+    RightLines,
+    Backup,
     Exit,
     Procedure,
 }
@@ -33,6 +35,8 @@ impl Check {
             Check::Veto => "a safe stop is refused",
             Check::Renewal => "a reset of the links ended the service",
             Check::Recovery => "the ensemble does not recover",
+            Check::RightLines => "a restart with the right lines does not help",
+            Check::Backup => "a backup is not whole",
             Check::Exit => "a server exited",
             Check::Procedure => "a documented procedure fails",
         };

@@ -9,6 +9,7 @@ use super::members::{HOSTS, Members, spare};
 use super::operator::Operator;
 use super::step::{Release, Source};
 use crate::Result;
+use crate::server::ConfigMode;
 
 /// Time for a copy that has started to contact other servers.
 pub const CONTACT: Duration = Duration::from_millis(1_500);
@@ -37,12 +38,9 @@ impl Operator {
         self.settle_if_needed()?;
         self.copy_to_spare(id)?;
         let (host, mut places) = (self.site.host(clone), self.places(&self.members));
-        let mut place = host.place(self.members.0[&id], host.ports.quorum);
-        if !is_readdressed {
-            let [own, original] = [clone, id].map(|id| self.site.host(id).server.address.ip().to_string());
-            place = place.replacen(&own, &original, 1).replace(&own, "0.0.0.0");
+        if is_readdressed {
+            places.insert(id, host.place(self.members.0[&id], host.ports.quorum));
         }
-        places.insert(id, place);
         // It has the original's certificate and secret.
         host.server.configure(&format!("quorumListenOnAllIPs=true\n{}", self.ensemble_file(id, &places)))?;
         self.site.host_mut(clone).is_damaged = true;
@@ -126,6 +124,9 @@ impl Operator {
         if vacated.is_none() {
             self.settle()?;
         }
+        if let Some(moved) = self.moved {
+            self.edit_after_move(moved)?;
+        }
         self.check_isolation(&copies)?;
         self.site.stop(&copies)?;
         copies.iter().try_for_each(|&id| self.site.empty(id))?;
@@ -147,6 +148,19 @@ impl Operator {
         self.site.start(ids)?;
         self.site.await_start(ids)?;
         self.site.sleep(CONTACT)
+    }
+
+    /// Gives the new address to the servers that cannot store it in their files.
+    fn edit_after_move(&mut self, moved: u8) -> Result<()> {
+        let places = self.lab_of(&self.members, |id| if id == moved { spare(id) } else { id }).places;
+        for id in self.members.ids().into_iter().filter(|&id| id != moved) {
+            if self.site.host(id).server.mode != ConfigMode::Writable {
+                let text = self.ensemble_file(id, &places);
+                self.site.host_mut(id).lines = None;
+                self.site.restart(id, |site| site.host(id).server.configure(&text))?;
+            }
+        }
+        Ok(())
     }
 
     fn copy_to_spare(&mut self, id: u8) -> Result<()> {

@@ -16,6 +16,9 @@ use crate::server::four_letter;
 use crate::workload::round::block_on;
 use crate::{Result, trees};
 
+/// Words of the remedy for voters that run with other disks than those that have their votes.
+const LAST_DISKS: &str = "give them back the disks";
+
 impl Operator {
     /// Runs a host standalone until it serves, as after the installation of a package.
     pub fn run_standalone(&mut self, id: u8, is_written: bool) -> Result<bool> {
@@ -125,6 +128,42 @@ impl Operator {
         self.has_rival = true;
         self.site.start(&[id])?;
         self.await_verdict(id).map(|()| true)
+    }
+
+    /// Restarts servers at the same time, each on its other volume, which is empty at first.
+    pub fn swap_volumes(&mut self, ids: &[u8]) -> Result<bool> {
+        let is_first = |id: &u8| !self.site.host(*id).other_volume().exists();
+        if !ids.iter().all(|&id| self.members.contains(id))
+            || ids.iter().filter(|id| is_first(id)).count() > self.members.tolerance()
+        {
+            return Ok(false);
+        }
+        self.site.await_end_of_faults()?;
+        self.settle()?;
+        self.exchange_volumes(ids)?;
+        let now = self.site.timeline.now();
+        let asks_for_disks =
+            |site: &Site| site.hosts.iter().any(|host| host.ask("srvr").contains(LAST_DISKS));
+        let has_verdict = |site: &Site| asks_for_disks(site) || site.ledger.lock().has_write_since(now, None);
+        self.site.wait(TIMEOUT, QUERY_INTERVAL, has_verdict)?;
+        if ids.len() > self.members.tolerance() && asks_for_disks(&self.site) {
+            self.site.timeline.record(format!("REMEDY: servers {ids:?} get their last volumes"));
+            self.exchange_volumes(ids)?;
+        }
+        self.settle().map(|()| true)
+    }
+
+    fn exchange_volumes(&mut self, ids: &[u8]) -> Result<()> {
+        self.site.stop(ids)?;
+        for &id in ids {
+            let host = self.site.host_mut(id);
+            let (data, other, swapped) = (host.server.data(), host.other_volume(), host.path("swapped"));
+            replace_directory(&data, &swapped)?;
+            if other.exists() { replace_directory(&other, &data) } else { host.empty() }?;
+            replace_directory(&swapped, &other)?;
+            host.is_damaged = true;
+        }
+        self.site.start(ids)
     }
 
     /// Stops servers whose data is about to be replaced, while the others have a leader and no fault.

@@ -22,6 +22,8 @@ const UNUSABLE_DATA: i32 = 3;
 pub struct Host {
     pub server: Server,
     pub ports: Ports,
+    /// Its name or IP address in `server.N` lines.
+    pub name: String,
     pub release: Release,
     /// The members in its file, or `None` if the file is wrong or for a standalone run.
     pub lines: Option<Members>,
@@ -50,6 +52,7 @@ pub struct Ports {
 impl Host {
     pub fn new(server: Server, ports: Ports) -> Host {
         Host {
+            name: server.address.ip().to_string(),
             server,
             ports,
             release: Release::Current,
@@ -65,7 +68,32 @@ impl Host {
     /// Returns the value of its `server.N` line.
     pub fn place(&self, votes: bool, quorum_port: u16) -> String {
         let (client, role) = (self.server.address, if votes { "participant" } else { "observer" });
-        format!("{}:{quorum_port}:{}:{role};{client}", client.ip(), self.ports.election)
+        // A server listens on all addresses only in a namespace. A copy of its file then works on another host.
+        let client = if client.ip().is_loopback() { client.to_string() } else { client.port().to_string() };
+        format!("{}:{quorum_port}:{}:{role};{client}", self.name, self.ports.election)
+    }
+
+    /// Returns its `server.N` line up to the quorum port.
+    pub fn line_start(&self) -> String {
+        format!("server.{}={}:{}", self.server.myid, self.name, self.ports.quorum)
+    }
+
+    /// Returns the contents of the file that has its `server.N` lines.
+    pub fn server_lines(&self) -> Result<String> {
+        let config = self.server.config();
+        let text = file(&config, fs::read_to_string(&config))?;
+        match text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")) {
+            Some(dynamic) => file(dynamic.as_ref(), fs::read_to_string(dynamic)),
+            None => Ok(text),
+        }
+    }
+
+    /// Returns the option that gives a command the rights of an administrator on this server.
+    pub fn admin_option(&self) -> String {
+        match self.release {
+            Release::Zookeeper => format!("--server={}", self.server.address),
+            _ => format!("--data-dir={}", self.server.data().display()),
+        }
     }
 
     pub fn standalone_address(&self) -> SocketAddr {
@@ -106,6 +134,11 @@ impl Host {
     /// Returns the directory for an image of its disk.
     pub fn saved_disk(&self) -> PathBuf {
         self.server.data().with_file_name("image")
+    }
+
+    /// Returns the directory of the volume that it does not use.
+    pub fn other_volume(&self) -> PathBuf {
+        self.path("volume")
     }
 
     /// Returns its epoch, if it is the leader.

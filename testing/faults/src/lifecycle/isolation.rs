@@ -1,7 +1,6 @@
 //! Checks that production and its copies leave each other alone, and that a server that refuses says why. The clients check
 //! meanwhile that no write crosses over.
 
-use std::fs;
 use std::time::Instant;
 
 use super::check::Check;
@@ -13,14 +12,15 @@ use super::members::{HOSTS, spare};
 use super::operator::Operator;
 use super::settle::names_conflict;
 use super::site::{QUERY_INTERVAL, Site, TIMEOUT};
-use crate::server::{POLL_INTERVAL, file};
+use crate::server::POLL_INTERVAL;
 use crate::workload::round::block_on;
 use crate::{Result, trees};
 
 /// A busy machine causes elections too, so only one in each of this many observations is a disturbance.
 const OBSERVATIONS: u32 = 5;
 /// Words with which a copy explains that it does not serve, apart from those of a conflict.
-const REFUSALS: [&str; 3] = ["name other hosts", "is not at the address", "was copied later"];
+const REFUSALS: [&str; 4] =
+    ["name other hosts", "is not at the address", "have gone different ways", "has moved away from"];
 
 impl Operator {
     /// Requires that no fault is active. The lab's clients rest afterwards.
@@ -39,6 +39,7 @@ impl Operator {
             self.require_service(&lab.hosts, Check::Procedure)?;
             self.keep_leader(&lab.hosts, |operator| operator.site.sleep(CONTACT))?;
             self.check_lab_writes(&lab)?;
+            self.check_backup(lab.hosts[0])?;
         }
         self.check_addresses(&lab)?;
         lab.may_refuse.iter().try_for_each(|&id| self.await_verdict(id))
@@ -62,7 +63,9 @@ impl Operator {
     }
 
     pub fn require_service(&mut self, ids: &[u8], check: Check) -> Result<()> {
-        if self.site.await_writes(ids, TIMEOUT)? {
+        // Ten JVMs may start at the same time.
+        let limit = if self.site.options.is_control { 3 * TIMEOUT } else { TIMEOUT };
+        if self.site.await_writes(ids, limit)? {
             return Ok(());
         }
         let answers: Vec<_> =
@@ -135,7 +138,7 @@ impl Operator {
         }
         let address = self.site.host(id).server.address.to_string();
         let output = self.site.run(&["config", "--server", &address])?;
-        let is_named = |host: &&Host| output.stdout.contains(&format!("={}:", host.server.address.ip()));
+        let is_named = |host: &&Host| output.stdout.contains(&format!("={}:", host.name));
         Ok(output
             .succeeded
             .then(|| self.site.all_hosts().filter(is_named).map(|host| host.server.id).collect()))
@@ -157,13 +160,9 @@ impl Operator {
             }
         }
         for &id in &lab.hosts {
-            let config = self.site.host(id).server.config();
-            let mut text = file(&config, fs::read_to_string(&config))?;
-            if let Some(dynamic) = text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")) {
-                text = file(&config, fs::read_to_string(dynamic))?;
-            }
+            let text = self.site.host(id).server_lines()?;
             let mut others = self.site.all_hosts().filter(|host| !hosts.contains(&host.server.id));
-            if others.any(|host| text.contains(&format!("={}:", host.server.address.ip()))) {
+            if others.any(|host| text.contains(&format!("={}:", host.name))) {
                 return Err(
                     Check::Isolation.broken(format!("the file of host {id} was rewritten to:\n{text}"))
                 );

@@ -11,6 +11,7 @@ use super::operator::Operator;
 use super::site::{Site, TIMEOUT};
 use super::step::LabStep;
 use crate::Result;
+use crate::server::ConfigMode;
 
 impl Operator {
     pub fn change_lab(&mut self, step: &LabStep) -> Result<bool> {
@@ -65,6 +66,12 @@ impl Operator {
             }
             self.site.sleep(COMMAND_INTERVAL)?;
         }
+        for &host in &kept {
+            if self.site.host(host).server.mode != ConfigMode::Writable {
+                let text = self.lab_file(&lab, host, &lab.places);
+                self.site.host(host).server.configure(&text)?;
+            }
+        }
         for &host in before.hosts.iter().filter(|host| !lab.hosts.contains(host)) {
             self.site.stop(&[host])?;
             self.site.empty(host)?;
@@ -93,10 +100,15 @@ impl Operator {
     }
 
     fn deploy_in_lab(&mut self, lab: &Lab, host: u8, places: &BTreeMap<u8, String>) -> Result<()> {
+        let text = self.lab_file(lab, host, places);
+        self.site.restart(host, |site| site.host(host).server.configure(&text))
+    }
+
+    fn lab_file(&mut self, lab: &Lab, host: u8, places: &BTreeMap<u8, String>) -> String {
         let of_production = std::mem::replace(&mut self.uses_reconfig, lab.uses_reconfig);
         let text = self.ensemble_file(host, places);
         self.uses_reconfig = of_production;
-        self.site.restart(host, |site| site.host(host).server.configure(&text))
+        text
     }
 
     /// Waits until every voter votes, so that the next step does not cost the majority.

@@ -55,9 +55,23 @@ pub fn spare(id: u8) -> u8 {
     id + HOSTS
 }
 
+/// Returns the id of the server on a production host or a spare one.
+pub fn server_id(host: u8) -> u8 {
+    (host - 1) % HOSTS + 1
+}
+
+/// Returns the other host with the same server id.
+pub fn counterpart(host: u8) -> u8 {
+    if host > HOSTS { server_id(host) } else { spare(host) }
+}
+
 /// Parses a production host or a spare one.
 pub fn any_host(text: &str) -> Parsed<u8> {
     host_up_to(spare(HOSTS), text)
+}
+
+pub fn any_hosts(text: &str) -> Parsed<Vec<u8>> {
+    text.split(',').map(any_host).collect()
 }
 
 pub fn hosts(text: &str) -> Parsed<Vec<u8>> {

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
 use super::credentials::{KEYS, SECRET, TRUST, new_secret};
-use super::members::{Members, spare};
+use super::members::{Members, server_id, spare};
 use super::operator::Operator;
 use super::site::{Site, TIMEOUT};
 use super::step::{Mistake, Release, Setup};
+use super::store::STORE;
 use super::switches::JAAS;
 use crate::Result;
+use crate::server::{ConfigMode, file};
 
 /// Snapshots are frequent, so that servers also catch up and restart from them.
 const SETTINGS: &str = "tickTime=1000\ninitLimit=20\nsyncLimit=10\nsnapCount=100\npreAllocSize=64\nmaxClientCnxns=0\n\
@@ -33,6 +35,17 @@ impl Operator {
             Setup::Reconfig => self.uses_reconfig = true,
             Setup::Scripts => self.site.install_scripts()?,
             Setup::SecretFile => self.site.distribute(SECRET, self.secret.insert(new_secret()))?,
+            Setup::ListenAll => _ = self.settings.insert("quorumListenOnAllIPs", "true".into()),
+            Setup::Wildcard => self.has_wildcards = true,
+            Setup::InvalidNames => self.site.name_hosts()?,
+            Setup::ReadOnly => self.site.set_config_mode(&self.site.all_ids(), ConfigMode::ReadOnly),
+            Setup::Regenerated => self.site.set_config_mode(&self.site.all_ids(), ConfigMode::Regenerated),
+            Setup::Store => {
+                let store = self.site.dir.join("store");
+                file(&store, std::fs::create_dir_all(&store))?;
+                self.settings.insert(STORE, store.display().to_string());
+                self.settings.insert("ostler.backup.logSeconds", "1".into());
+            }
             Setup::Tls => {
                 self.create_stores()?;
                 self.settings.insert("sslQuorum", "true".into());
@@ -142,7 +155,7 @@ impl Operator {
     /// Runs `ostler reconfig` on a host until it succeeds.
     pub fn require_members(&mut self, id: u8, places: &BTreeMap<u8, String>) -> Result<()> {
         let mut command = reconfig_command(places);
-        command.push(format!("--data-dir={}", self.site.host(id).server.data().display()));
+        command.push(self.site.host(id).admin_option());
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let output = self.site.run(&command.iter().map(String::as_str).collect::<Vec<_>>())?;
@@ -158,7 +171,7 @@ impl Operator {
 
     /// Gives a host a file with these members, and starts or restarts it.
     pub fn deploy(&mut self, id: u8, members: &Members) -> Result<()> {
-        let text = self.file(id, members);
+        let text = self.file(id, &self.places(members));
         self.site.host_mut(id).lines = Some(members.clone());
         self.site.restart(id, |site: &mut Site| site.host(id).server.configure(&text))
     }
@@ -166,7 +179,7 @@ impl Operator {
     /// Gives all members their file, while all servers are stopped.
     pub fn configure_all(&mut self) -> Result<()> {
         for id in self.members.ids() {
-            self.site.host(id).server.configure(&self.file(id, &self.members))?;
+            self.write_places(id, &self.places(&self.members))?;
             self.site.host_mut(id).lines = Some(self.members.clone());
         }
         Ok(())
@@ -209,11 +222,13 @@ impl Operator {
         self.site.hosts.iter().any(|host| host.standalone_write.is_some()) || self.has_rival
     }
 
-    fn file(&self, id: u8, members: &Members) -> String {
-        match members.0.len() {
-            1 if !self.uses_reconfig => standalone_file(self.site.host(id).server.address),
-            _ => self.ensemble_file(id, &self.places(members)),
+    pub fn file(&self, host: u8, places: &BTreeMap<u8, String>) -> String {
+        if places.len() > 1 || self.uses_reconfig {
+            return self.ensemble_file(host, places);
         }
+        let backups = self.settings.iter().filter(|(key, _)| key.starts_with("ostler.backup."));
+        let lines: String = backups.map(|(key, value)| format!("{key}={value}\n")).collect();
+        standalone_file(self.site.host(host).server.address) + &lines
     }
 
     pub fn ensemble_file(&self, host: u8, places: &BTreeMap<u8, String>) -> String {
@@ -234,6 +249,15 @@ impl Operator {
             settings.insert("ssl.trustStore.location", path(TRUST));
         }
         settings.entry("ostler.jaasFile").and_modify(|file| *file = path(JAAS));
+        if self.site.options.is_control {
+            settings.insert("skipACL", "yes".into());
+        }
+        let mut places = places.clone();
+        if self.has_wildcards
+            && let Some(own) = places.get_mut(&server_id(host))
+        {
+            own.replace_range(..own.find(':').expect("a port follows the host"), "0.0.0.0");
+        }
         let settings = settings.iter().map(|(key, value)| format!("{key}={value}\n"));
         let lines: String =
             settings.chain(places.iter().map(|(id, place)| format!("server.{id}={place}\n"))).collect();

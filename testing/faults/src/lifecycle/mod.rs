@@ -1,5 +1,6 @@
 //! The life of an ensemble: an operator's steps on real servers, under faults. See `docs/internals/fault-injection.md`, "Life cycles".
 
+mod addresses;
 mod approval;
 mod args;
 mod backup;
@@ -9,6 +10,7 @@ mod clients;
 mod command;
 mod copies;
 mod credentials;
+mod curator;
 mod defects;
 mod directories;
 mod host;
@@ -20,6 +22,7 @@ mod membership;
 mod migration;
 mod operator;
 mod plan;
+mod right_lines;
 mod rolling;
 mod runner;
 mod schedule;
@@ -28,6 +31,7 @@ mod settle;
 mod shrink;
 mod site;
 mod step;
+mod store;
 mod switches;
 mod trial;
 

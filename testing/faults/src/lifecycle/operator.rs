@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::addresses::Layout;
 use super::backup::Dispute;
 use super::check::Check;
 use super::command::COMMAND_INTERVAL;
@@ -35,6 +36,10 @@ pub struct Operator {
     pub secret: Option<String>,
     /// The name of the authority in use, once the hosts have certificates.
     pub authority: Option<String>,
+    /// Whether each server's own line has 0.0.0.0.
+    pub has_wildcards: bool,
+    /// Set from the first address step until the first other step that is no fault.
+    pub layout: Option<Layout>,
     pub defects: Defects,
     /// When a file of a running server was last replaced.
     pub file_changed: Option<Instant>,
@@ -67,6 +72,8 @@ impl Operator {
             settings: BTreeMap::new(),
             secret: None,
             authority: None,
+            has_wildcards: false,
+            layout: None,
             defects: Defects::default(),
             file_changed: None,
             lab: None,
@@ -105,7 +112,9 @@ impl Operator {
     fn missing_option(&self, step: &Step) -> Option<&'static str> {
         let options = &self.site.options;
         match step {
-            Step::Install(Release::Old) | Step::Upgrade(_) if options.old_binary.is_none() => {
+            Step::Install(Release::Old) | Step::Upgrade(_) | Step::UpgradeAll
+                if options.old_binary.is_none() =>
+            {
                 Some("upgrades, which need --old-binary")
             }
             Step::Install(Release::Zookeeper) | Step::TakeOver | Step::Export
@@ -124,7 +133,15 @@ impl Operator {
             Step::With(Setup::Scripts) if options.packaging.is_none() => {
                 Some("ZooKeeper's scripts, which need --packaging")
             }
-            _ if step.needs_spares() && !options.netns => Some("clones and labs, which need --netns"),
+            Step::Curator if options.curator.is_none() => Some("Curator's clients, which need --curator"),
+            Step::With(Setup::ListenAll | Setup::Wildcard | Setup::InvalidNames | Setup::ReadOnly)
+                if !options.netns =>
+            {
+                Some("wildcards, host names and read-only files, which need --netns")
+            }
+            _ if step.needs_spares() && !options.netns => {
+                Some("clones, labs and address steps, which need --netns")
+            }
             _ => None,
         }
     }
@@ -150,11 +167,16 @@ impl Operator {
         }
         let suits_zookeeper =
             step.is_fault() || matches!(step, Step::TakeOver | Step::Restart(_) | Step::Settle);
-        if !suits_zookeeper && !self.members.0.is_empty() {
+        if !suits_zookeeper && !self.site.options.is_control && !self.members.0.is_empty() {
             self.take_over()?;
         }
         if !step.is_fault() && self.vacated_host().is_some() {
             self.remove_copies()?;
+        }
+        if step.is_address_step() {
+            self.begin_address_steps()?;
+        } else if !step.is_fault() {
+            self.end_address_steps()?;
         }
         match *step {
             Step::With(setup) => self.set_up(setup).map(|()| true),
@@ -198,6 +220,16 @@ impl Operator {
             Step::Move(id) => self.move_host(id),
             Step::Reboot(victim) => self.reboot(victim),
             Step::Reuse(id) => self.reuse(id),
+            Step::SwapVolume(ref ids) => self.swap_volumes(ids),
+            Step::OnHosts(action, ref hosts) => self.act_on_hosts(action, hosts),
+            Step::Lines { ref on, ref wrong } => self.write_lines(on, wrong),
+            Step::Firewall(is_closed) => {
+                self.site.has_firewall = is_closed;
+                Ok(true)
+            }
+            Step::RightLines => self.correct_all_lines().map(|()| true),
+            Step::UpgradeAll => self.upgrade_all(),
+            Step::Curator => self.run_curator().map(|()| true),
             Step::RemoveCopies => self.remove_copies().map(|()| true),
             Step::Partition(ref side, lasts) => {
                 self.site.faults.advance();

@@ -77,7 +77,8 @@ mod tests {
                     clone 2 readdressed; lab 3 copy 3; lab 1,2,3 restore 1,2; reuse 3; partition 1,8 for 500ms; await-faults; \
                     remove-copies; move 2; reboot 7; damage 1 key-path; renew 1,2 other-ca; reset-links; \
                     filter observers; repair; roll tls; rotate-ca 2; in-lab members 1,2,4o; in-lab wipe 1; in-lab move-leader 2; \
-                    in-lab mistake 3";
+                    in-lab mistake 3; swap-volume 2,3; image 1,2; await-service 6,7; lines 6; lines 6,7 naming 3; firewall on; \
+                    firewall off; right-lines; upgrade-all; curator";
         assert_eq!(text.replace("; ", "\n").parse::<Plan>().unwrap().to_string(), text);
     }
 

@@ -9,6 +9,7 @@ use super::args::Arguments;
 use super::cases::CASES;
 use super::check::title;
 use super::plan::Plan;
+use super::step::Step;
 use super::trial::{Options, Outcome, Trial};
 use super::{seeds, shrink};
 use crate::args::{binary, directory};
@@ -16,7 +17,9 @@ use crate::{Failure, Result};
 
 /// Returns whether every run passed.
 pub fn run(arguments: &Arguments) -> Result<bool> {
-    let plans = plans(arguments)?;
+    let mut plans = plans(arguments)?;
+    let count = plans.len();
+    plans.retain(|(_, plan)| !arguments.control || plan.steps().iter().all(Step::suits_control));
     if arguments.list {
         crate::list(&plans);
         return Ok(true);
@@ -25,6 +28,8 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
         binary: binary(arguments.binary.as_deref())?,
         old_binary: arguments.old_binary.as_deref().map(|old| binary(Some(old))).transpose()?,
         zookeeper: arguments.zookeeper.clone(),
+        is_control: arguments.control,
+        curator: arguments.curator.clone(),
         packaging: arguments.packaging.clone(),
         netns: arguments.netns,
     };
@@ -34,8 +39,8 @@ pub fn run(arguments: &Arguments) -> Result<bool> {
     let outcomes = || results.iter().filter_map(|(_, result)| result.as_ref().ok());
     let left_out: BTreeSet<_> = outcomes().flat_map(|outcome| &outcome.left_out).collect();
     left_out.iter().for_each(|what| eprintln!("left out: {what}"));
-    if results.len() < plans.len() {
-        eprintln!("left out: {} of {} runs", plans.len() - results.len(), plans.len());
+    if results.len() < count {
+        eprintln!("left out: {} of {count} runs", count - results.len());
     }
     let has_failed =
         |result: &Result<Outcome>| result.as_ref().is_ok_and(|outcome| outcome.violation.is_some());

@@ -13,7 +13,7 @@ use super::schedule::Schedule;
 use super::site::{QUERY_INTERVAL, TIMEOUT};
 use super::step::Release;
 use crate::Result;
-use crate::server::file;
+use crate::server::{ConfigMode, file};
 
 /// Interval between the operator's attempts to help.
 const REMEDY_INTERVAL: Duration = Duration::from_secs(2);
@@ -203,6 +203,17 @@ impl Operator {
                 self.site.restart(id, |_| file(&record, std::fs::write(&record, "")))?;
             }
             return Ok(true);
+        }
+        // Servers whose files have missed a `reconfig` may not name each other.
+        let is_outdated = |host: &Host| {
+            host.server.mode != ConfigMode::Writable
+                && self.members.contains(host.server.id)
+                && host.lines.as_ref() != Some(&self.members)
+        };
+        let outdated = self.site.select(is_outdated);
+        if waited > EDIT_TIMEOUT && !outdated.is_empty() {
+            self.site.timeline.record(format!("REMEDY: editing the outdated files of servers {outdated:?}"));
+            return outdated.iter().try_for_each(|&id| self.deploy(id, &self.members.clone())).map(|()| true);
         }
         if self.uses_reconfig && self.is_changing && self.difference()?.is_some() {
             self.request_members()?;

@@ -18,7 +18,7 @@ use crate::plans::deployment::Program;
 use crate::plans::injector::State;
 use crate::plans::links::Links;
 use crate::preload::Library;
-use crate::server::{POLL_INTERVAL, Server, file};
+use crate::server::{ConfigMode, POLL_INTERVAL, Server, file};
 use crate::timeline::Timeline;
 use crate::{Failure, Result};
 
@@ -46,6 +46,8 @@ pub struct Site {
     pub options: Options,
     pub dir: PathBuf,
     pub links: Option<Links>,
+    /// Whether all packets between the spare hosts and the others are dropped.
+    pub has_firewall: bool,
     /// The script that starts the current release, if one does.
     script: Option<PathBuf>,
     partitions: Vec<Vec<u8>>,
@@ -77,7 +79,7 @@ impl Site {
             server.myid = myid;
             hosts.push(Host::new(server, Ports { quorum, election, standalone, unused }));
         }
-        Ok(Site {
+        let mut site = Site {
             spares: hosts.split_off(HOSTS.into()),
             hosts,
             faults: Schedule::new(),
@@ -86,12 +88,15 @@ impl Site {
             options: options.clone(),
             dir: dir.to_owned(),
             links,
+            has_firewall: false,
             script: None,
             partitions: Vec::new(),
             states: vec![State::default(); count.into()],
             _reserved: reserved,
             _library: library,
-        })
+        };
+        (1..=count).for_each(|id| site.install(id, Release::Current));
+        Ok(site)
     }
 
     pub fn host(&self, id: u8) -> &Host {
@@ -140,6 +145,7 @@ impl Site {
 
     /// Sets the program for the host's next start.
     pub fn install(&mut self, id: u8, release: Release) {
+        let release = if self.options.is_control { Release::Zookeeper } else { release };
         let program = self.program(release).expect("steps without their option are left out");
         let script = self.script.clone().filter(|_| release == Release::Current);
         let host = self.host_mut(id);
@@ -169,6 +175,24 @@ impl Site {
         let releases: Vec<_> = self.all_hosts().map(|host| (host.server.id, host.release)).collect();
         releases.into_iter().for_each(|(id, release)| self.install(id, release));
         Ok(())
+    }
+
+    /// ZooKeeper does not start with `reconfigEnabled` and read-only static lines, so the control gets regenerated files.
+    pub fn set_config_mode(&mut self, hosts: &[u8], mode: ConfigMode) {
+        let mode = if self.options.is_control { ConfigMode::Regenerated } else { mode };
+        hosts.iter().for_each(|&host| self.host_mut(host).server.mode = mode);
+    }
+
+    /// Gives the hosts names in the domain `invalid`. The trial must have its own mount namespace.
+    pub fn name_hosts(&mut self) -> Result<()> {
+        let mut entries = String::from("127.0.0.1 localhost\n");
+        for host in self.hosts.iter_mut().chain(&mut self.spares) {
+            host.name = format!("zk{}.invalid", host.server.id);
+            entries += &format!("{} {}\n", host.server.address.ip(), host.name);
+        }
+        let path = self.dir.join("hosts");
+        file(&path, fs::write(&path, entries))?;
+        crate::isolation::run("mount", &["--bind", &path.display().to_string(), "/etc/hosts"])
     }
 
     /// Stops servers with SIGTERM, all at once.
@@ -277,7 +301,8 @@ impl Site {
             return Err(Failure::Broken(violation));
         }
         self.faults.advance();
-        let partitions = self.faults.partitions();
+        let mut partitions = self.faults.partitions();
+        partitions.extend(self.has_firewall.then(|| (1..=HOSTS).collect()));
         if partitions != self.partitions {
             self.timeline.record(format!("partitions cut off {partitions:?}"));
             self.faults.changed = Some(Instant::now());

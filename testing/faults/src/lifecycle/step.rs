@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use super::members::{Members, any_host, host, hosts, list};
+use super::members::{Members, any_host, any_hosts, host, hosts, list};
 use crate::plans::condition::{Condition, Fault};
 use crate::plans::parameters::{Parsed, duration};
 use crate::plans::plan::name;
@@ -95,6 +95,22 @@ pub enum Step {
     Reuse(u8),
     /// Checks that the copies do no harm, and removes them.
     RemoveCopies,
+    /// Restarts servers at the same time, each on its other volume.
+    SwapVolume(Vec<u8>),
+    OnHosts(Action, Vec<u8>),
+    /// Writes the right lines to the files of these hosts, except that they name the hosts in `wrong`.
+    Lines {
+        on: Vec<u8>,
+        wrong: Vec<u8>,
+    },
+    /// Closes or opens the firewall between the spare hosts and the others.
+    Firewall(bool),
+    /// Stops all servers, and starts them with their right lines.
+    RightLines,
+    /// Upgrades all servers in turn, and edits the files that the new release finds outdated.
+    UpgradeAll,
+    /// Runs Curator's recipes on production and the lab.
+    Curator,
     /// Cuts these hosts off from the others, during the following steps.
     Partition(Vec<u8>, Duration),
     AwaitFaults,
@@ -107,6 +123,26 @@ pub enum Step {
     Fault(Victim, Condition),
     /// Ends the faults, makes all files agree, and requires the ensemble to serve.
     Settle,
+}
+
+/// An address step that takes a list of hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Action {
+    /// Their disks and files are copied to their spare hosts, for a lab.
+    Image,
+    /// They stop, and their disks and files move to their other hosts.
+    Transfer,
+    /// Their files are read-only from their next start.
+    Protect,
+    Start,
+    Stop,
+    /// They start, and are killed when one serves.
+    Crash,
+    AwaitService,
+    /// A new server starts for the lab.
+    Join,
+    /// They are gone for good, and the others restart without their lines.
+    Abandon,
 }
 
 /// Numbers are server ids.
@@ -130,6 +166,18 @@ pub enum Setup {
     Scripts,
     /// `sslQuorum=true`, with a certificate for each host.
     Tls,
+    /// `quorumListenOnAllIPs=true`.
+    ListenAll,
+    /// Each server's own line has 0.0.0.0.
+    Wildcard,
+    /// The lines have host names that end in `.invalid`.
+    InvalidNames,
+    /// The servers cannot write their configuration files.
+    ReadOnly,
+    /// Each start undoes the server's changes to its configuration file.
+    Regenerated,
+    /// All servers, including copies, have the same `ostler.backup.to`.
+    Store,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -267,7 +315,23 @@ impl Step {
                 | Step::Move(_)
                 | Step::Reuse(_)
                 | Step::Mistake(_, Mistake::Lab)
+        ) || self.is_address_step()
+    }
+
+    pub fn is_address_step(&self) -> bool {
+        matches!(
+            self,
+            Step::OnHosts(..) | Step::Lines { .. } | Step::Firewall(_) | Step::RightLines | Step::UpgradeAll
         )
+    }
+
+    /// Whether the step means the same on ZooKeeper.
+    pub fn suits_control(&self) -> bool {
+        match self {
+            Step::With(Setup::Scripts | Setup::Tls) | Step::UpgradeAll => false,
+            Step::With(_) | Step::Form(_) | Step::Restart(_) | Step::SwapVolume(_) | Step::Settle => true,
+            _ => self.is_address_step() || self.is_fault(),
+        }
     }
 
     pub fn is_fault(&self) -> bool {
@@ -337,9 +401,7 @@ impl FromStr for Step {
             ["move", id] => Step::Move(host(id)?),
             ["reuse", id] => Step::Reuse(host(id)?),
             ["remove-copies"] => Step::RemoveCopies,
-            ["partition", side, "for", time] => {
-                Step::Partition(side.split(',').map(any_host).collect::<Parsed<_>>()?, duration(time)?)
-            }
+            ["partition", side, "for", time] => Step::Partition(any_hosts(side)?, duration(time)?),
             ["await-faults"] => Step::AwaitFaults,
             ["upgrade", id] => Step::Upgrade(host(id)?),
             ["take-over"] => Step::TakeOver,
@@ -347,6 +409,16 @@ impl FromStr for Step {
             ["fault", victim, text] => Step::Fault(victim.parse()?, condition(text)?),
             ["reboot", victim] => Step::Reboot(victim.parse()?),
             ["settle"] => Step::Settle,
+            ["swap-volume", on] => Step::SwapVolume(hosts(on)?),
+            ["lines", on] => Step::Lines { on: any_hosts(on)?, wrong: Vec::new() },
+            ["lines", on, "naming", wrong] => Step::Lines { on: any_hosts(on)?, wrong: any_hosts(wrong)? },
+            ["firewall", state @ ("on" | "off")] => Step::Firewall(state == "on"),
+            ["right-lines"] => Step::RightLines,
+            ["upgrade-all"] => Step::UpgradeAll,
+            ["curator"] => Step::Curator,
+            [action, on] if let Ok(action) = Action::from_str(action, false) => {
+                Step::OnHosts(action, any_hosts(on)?)
+            }
             _ => return Err("unknown step; docs/internals/fault-injection.md lists the steps".into()),
         })
     }
@@ -421,6 +493,14 @@ impl fmt::Display for Step {
             Step::InLab(LabStep::Mistake(id)) => write!(f, "in-lab mistake {id}"),
             Step::Move(host) => write!(f, "move {host}"),
             Step::Reuse(host) => write!(f, "reuse {host}"),
+            Step::SwapVolume(on) => write!(f, "swap-volume {}", list(on)),
+            Step::OnHosts(action, on) => write!(f, "{} {}", name(action), list(on)),
+            Step::Lines { on, wrong } if wrong.is_empty() => write!(f, "lines {}", list(on)),
+            Step::Lines { on, wrong } => write!(f, "lines {} naming {}", list(on), list(wrong)),
+            Step::Firewall(is_closed) => write!(f, "firewall {}", if *is_closed { "on" } else { "off" }),
+            Step::RightLines => f.write_str("right-lines"),
+            Step::UpgradeAll => f.write_str("upgrade-all"),
+            Step::Curator => f.write_str("curator"),
             Step::RemoveCopies => f.write_str("remove-copies"),
             Step::Partition(side, time) => write!(f, "partition {} for {}ms", list(side), time.as_millis()),
             Step::AwaitFaults => f.write_str("await-faults"),

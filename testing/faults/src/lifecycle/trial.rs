@@ -27,6 +27,9 @@ pub struct Options {
     pub binary: PathBuf,
     pub old_binary: Option<PathBuf>,
     pub zookeeper: Option<String>,
+    /// Whether ZooKeeper takes the place of the current release.
+    pub is_control: bool,
+    pub curator: Option<String>,
     pub packaging: Option<PathBuf>,
     pub netns: bool,
 }
@@ -82,14 +85,22 @@ impl Trial {
         self.plan.steps().iter().try_for_each(|step| operator.perform(step))?;
         operator.repair()?;
         operator.site.await_end_of_faults()?;
+        let has_right_lines = operator.layout.is_some();
+        operator.end_address_steps()?;
         operator.remove_copies()?;
+        if !has_right_lines {
+            operator.settle_if_needed()?;
+            operator.restart_with_right_lines(&[operator.production()])?;
+        }
         // A wrong file must not have changed the members either.
         operator.is_changing = true;
         operator.settle()?;
+        operator.require_right_members(&operator.production())?;
         operator.await_health()?;
         clients.stop()?;
         let addresses = operator.site.addresses(&operator.members);
         let tree = block_on(trees::compare(&addresses, ROOT))?;
-        operator.site.ledger.lock().check(&tree)
+        operator.site.ledger.lock().check(&tree)?;
+        operator.check_backup(operator.members.ids()[0])
     }
 }

@@ -1,5 +1,7 @@
 //! Generates the plan of a seed. The plan does not depend on the options of the run.
 
+mod addresses;
+
 use std::collections::BTreeSet;
 
 use clap::ValueEnum;
@@ -14,12 +16,18 @@ const STEPS: std::ops::RangeInclusive<usize> = 10..=30;
 /// From this seed on, the first ten of every forty are about files and certificates, the third ten about TLS and SASL settings, and the last
 /// ten about a copy that lives on.
 const FIRST_MAINTENANCE_SEED: u64 = 200;
+/// These seeds have address steps, and so do five of every forty after them.
+const ADDRESS_SEEDS: std::ops::Range<u64> = 100..FIRST_MAINTENANCE_SEED;
 
 pub fn plan(seed: u64) -> Plan {
     let mut generator =
         Generator { rng: Rng::with_seed(seed), steps: Vec::new(), members: Members::default() };
     // Short plans are more frequent, because they cover more beginnings in the same time.
     let length = generator.rng.usize(STEPS).min(generator.rng.usize(STEPS));
+    if ADDRESS_SEEDS.contains(&seed) || (seed >= FIRST_MAINTENANCE_SEED && (15..20).contains(&(seed % 40))) {
+        generator.address_steps(length);
+        return generator.finish();
+    }
     if seed >= FIRST_MAINTENANCE_SEED && seed % 40 >= 30 {
         generator.life_of_a_copy(length);
         return generator.finish();
@@ -88,6 +96,10 @@ impl Generator {
                 self.push(format!("with {setup}"));
             }
         }
+        // Nothing stops a host that is rolled back together with its one-line file.
+        if self.members.tolerance() > 0 && self.rng.u8(..3) == 0 {
+            self.file_setups();
+        }
         match self.rng.u8(..12) {
             0..=4 => {
                 for host in 1..=HOSTS {
@@ -115,11 +127,12 @@ impl Generator {
 
     /// Copies a majority of the disks, and then changes the copy and its original in turn.
     fn life_of_a_copy(&mut self, length: usize) {
-        for (setup, in_three) in [("reconfig", 2), ("secret-file", 2)] {
+        for (setup, in_three) in [("reconfig", 2), ("secret-file", 2), ("store", 1)] {
             if self.rng.u8(..3) < in_three {
                 self.push(format!("with {setup}"));
             }
         }
+        self.file_setups();
         let mut lab = Members::of_voters(1..=self.pick([3, 3, 3, 5]));
         let (mut on, spared) = (self.shuffled(lab.ids()), self.rng.usize(..=lab.tolerance()));
         on.truncate(on.len() - spared);
@@ -482,6 +495,6 @@ mod tests {
                 steps.steps().iter().map(|step| step.to_string().split(' ').next().unwrap().to_owned()),
             );
         }
-        assert_eq!(kinds.len(), 45, "{kinds:?}");
+        assert_eq!(kinds.len(), 57, "{kinds:?}");
     }
 }

@@ -4,11 +4,12 @@ mod retries;
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use mio::{Events, Interest, Poll, Token};
 use ostler_client::ServerAddress;
+use ostler_client::connection::net;
 use ostler_client::tls::Tls;
 use ostler_types::{SessionId, Xid, Zxid};
 use ostler_wire::connect::PASSWORD_BYTES;
@@ -137,11 +138,8 @@ impl Fleet {
         }
         let servers = &target.servers;
         let connect_error = |source| BenchError::Connect { address: servers.clone(), source };
-        let first_of = |server: &str| {
-            let mut found = server.to_socket_addrs().map_err(connect_error)?;
-            found.next().ok_or_else(|| connect_error(io::ErrorKind::NotFound.into()))
-        };
-        let addresses = servers.split(',').map(first_of).collect::<Result<_>>()?;
+        let addresses =
+            servers.split(',').map(reachable_address).collect::<io::Result<_>>().map_err(connect_error)?;
         let host = |server: &str| {
             server.parse().map_or_else(|_| server.to_owned(), |server: ServerAddress| server.host)
         };
@@ -574,6 +572,22 @@ impl Socket {
         let _ = self.stream.flush();
         Ok(())
     }
+}
+
+/// Returns an address of `server` that accepts connections, or else its first. The server may not have started yet.
+fn reachable_address(server: &str) -> io::Result<SocketAddr> {
+    /// Time for a name's addresses to answer. Each starts 250 ms after the one before it.
+    const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+    let server = server.parse::<ServerAddress>().map_err(io::Error::other)?;
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let addresses = net::resolve(&server.host, server.port).await?;
+        if addresses.len() > 1
+            && let Ok(Ok(stream)) = net::timeout(PROBE_TIMEOUT, net::connect_to_any(addresses.clone())).await
+        {
+            return stream.peer_addr();
+        }
+        addresses.first().copied().ok_or_else(|| io::ErrorKind::NotFound.into())
+    })
 }
 
 #[cfg(test)]

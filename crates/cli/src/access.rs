@@ -23,6 +23,7 @@ use std::sync::{Arc, Once};
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 pub use ostler_client::ConnectString;
+use ostler_client::connection::net::timeout;
 use ostler_client::connection::{self, Client, ConnectError, ConnectOptions, Event};
 use ostler_client::sasl::JaasFileError;
 use ostler_client::tls::{Tls, TlsError, TlsSettings};
@@ -31,7 +32,6 @@ use ostler_tls::rustls::ClientConfig;
 use ostler_types::ErrorCode;
 use ostler_values::jvm_flags::JvmFlags;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::timeout;
 
 use self::client_configuration::Defaults;
 use self::ports::{Redirected, Redirects};

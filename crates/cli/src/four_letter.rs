@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use ostler_client::connection::net::timeout;
 
 use crate::access::Access;
 use crate::progress::Progress;

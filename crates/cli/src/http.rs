@@ -11,14 +11,13 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use ostler_client::ServerAddress;
+use ostler_client::connection::net::{self, timeout};
 use ostler_tls::rustls::ClientConfig;
 use ostler_tls::rustls::pki_types::ServerName;
 use ostler_types::text::OneLine;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for a whole request. The server waits some seconds for members that do not respond.
@@ -76,7 +75,7 @@ pub(crate) async fn connect(
     port: u16,
     tls: Option<&Arc<ClientConfig>>,
 ) -> io::Result<Box<dyn Connection>> {
-    let socket = TcpStream::connect((host, port)).await?;
+    let socket = net::connect(host, port).await?;
     let Some(config) = tls else { return Ok(Box::new(socket)) };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     Ok(Box::new(TlsConnector::from(config.clone()).connect(name, socket).await?))

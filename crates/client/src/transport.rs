@@ -1,12 +1,11 @@
 //! Transports, which open the client's connections.
 
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
 pub use ostler_connection::Stream;
-use ostler_connection::ask;
+use ostler_connection::{ask, net};
 use tokio::net::TcpStream;
 
 use crate::address::ServerAddress;
@@ -37,7 +36,7 @@ pub type Connecting = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, Attemp
 pub trait Transport: Send + Sync + 'static {
     /// Looks up the server and connects to it. Its errors are [`AttemptError::Lookup`] and [`AttemptError::Connect`].
     ///
-    /// If the stream fails with [`io::ErrorKind::PermissionDenied`] before there is a session, a login was refused. The client then
+    /// If the stream fails with [`std::io::ErrorKind::PermissionDenied`] before there is a session, a login was refused. The client then
     /// ends with [`State::AuthFailed`](crate::State::AuthFailed) instead of trying other servers.
     fn connect(&self, server: &ServerAddress) -> Connecting;
 }
@@ -48,7 +47,7 @@ impl<T: Transport + ?Sized> Transport for Arc<T> {
     }
 }
 
-/// TCP on tokio. Every attempt looks up the name again and tries its addresses in random order.
+/// TCP on tokio. Every attempt [looks up](net::resolve) the name again, and [tries its addresses](net::connect_to_any) in random order.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -71,20 +70,11 @@ impl Transport for Tcp {
 /// Tries all addresses of the server, in random order.
 pub(crate) async fn connect(server: &ServerAddress) -> Result<TcpStream, AttemptError> {
     let lookup = |error| AttemptError::Lookup { server: server.clone(), error };
-    let addresses = tokio::net::lookup_host((server.host.as_str(), server.port)).await.map_err(lookup)?;
-    let mut addresses: Vec<_> = addresses.collect();
+    let mut addresses = net::resolve(&server.host, server.port).await.map_err(lookup)?;
     fastrand::shuffle(&mut addresses);
-    let mut failure = lookup(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
-    for address in addresses {
-        match TcpStream::connect(address).await {
-            Ok(stream) => match stream.set_nodelay(true) {
-                Ok(()) => return Ok(stream),
-                Err(error) => failure = AttemptError::Connect { server: server.clone(), error },
-            },
-            Err(error) => failure = AttemptError::Connect { server: server.clone(), error },
-        }
-    }
-    Err(failure)
+    net::connect_to_any(addresses)
+        .await
+        .map_err(|error| AttemptError::Connect { server: server.clone(), error })
 }
 
 /// Checks with the four-letter word `isro` whether a server accepts writes.

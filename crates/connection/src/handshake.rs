@@ -7,11 +7,12 @@ use std::time::Duration;
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::frame::{self, Scan};
 use ostler_wire::{ConnectRequest, ConnectResponse};
-use tokio::net::{TcpStream, ToSocketAddrs};
+use tokio::net::{ToSocketAddrs, lookup_host};
 
 use crate::client::ConnectOptions;
 use crate::error::ConnectError;
 use crate::frames::FrameBuffer;
+use crate::net::connect_to_any;
 use crate::stream::{self, Stream};
 
 /// A session, with everything needed to resume it on another connection.
@@ -61,8 +62,8 @@ pub(crate) async fn connect(
     options: &ConnectOptions,
 ) -> Result<Established, ConnectError> {
     let attempt = async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        let addresses = lookup_host(address).await?.collect();
+        let stream = connect_to_any(addresses).await?;
         perform_handshake(Box::new(stream), options).await
     };
     with_connect_timeout(attempt, options).await

@@ -4,7 +4,8 @@
 //!
 //! [`Client`] is the connection. It uses [`exchange`] to match replies to requests and [`frames`] to split received
 //! bytes into frames. [`subtree`] reads and removes whole subtrees. [`raw`] is a plain socket for tests that send
-//! invalid input. The transport is a [`Stream`]: TCP, or a custom implementation such as TLS.
+//! invalid input. The transport is a [`Stream`]: TCP, or a custom implementation such as TLS. [`net`] opens TCP connections
+//! to host names.
 //!
 //! **Connection loss is not failure.** A request that was in flight when the connection closed may or may not have been
 //! applied: [`Error::OutcomeUnknown`]. Only [`Error::NotSent`] and [`Error::Server`] guarantee that it was not.
@@ -33,6 +34,7 @@ mod error;
 pub mod exchange;
 pub mod frames;
 mod handshake;
+pub mod net;
 mod operations;
 #[doc(hidden)]
 pub mod ping_timer;

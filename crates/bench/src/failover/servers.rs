@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ostler_cli::access::{Access, addresses};
 use ostler_cli::status::stats::{self, ServerStats};
+use ostler_client::connection::net::timeout;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 
@@ -164,7 +165,7 @@ fn is_zombie(pid: Pid) -> bool {
 
 async fn mode(access: &Access, address: &str) -> Mode {
     let ask = access.ask(address, b"srvr", MAX_ANSWER_BYTES);
-    let Ok(Ok(answer)) = tokio::time::timeout(QUERY_TIMEOUT, ask).await else { return Mode::DoesNotServe };
+    let Ok(Ok(answer)) = timeout(QUERY_TIMEOUT, ask).await else { return Mode::DoesNotServe };
     let answer = String::from_utf8_lossy(&answer);
     match ServerStats::read(&answer).map(|stats| stats.mode) {
         Some(stats::Mode::Leader | stats::Mode::Standalone) => Mode::Leads,

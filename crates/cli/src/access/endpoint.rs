@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
+use ostler_client::connection::net::timeout;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
 
 pub(crate) use self::remote::NOT_ADMIN;
 use self::remote::RemotePort;

@@ -13,11 +13,12 @@ use std::sync::Once;
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
+use ostler_client::connection::net;
 use ostler_client::{AttemptError, Connecting, ServerAddress, Stream, Transport};
 use ostler_platform::tcp_table::{self, TcpSocket};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
 use super::{Access, Choice, listeners};
@@ -113,7 +114,7 @@ pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
     if host.is_empty() {
         return Vec::new();
     }
-    lookup_host((host, 0)).await.into_iter().flatten().map(|address| address.ip()).collect()
+    net::resolve(host, 0).await.into_iter().flatten().map(|address| address.ip()).collect()
 }
 
 /// Whether `ip` belongs to this machine: it is then its own source address. Connecting a UDP socket sends nothing.

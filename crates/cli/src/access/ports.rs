@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ostler_client::connection::ConnectError;
+use ostler_client::connection::net::timeout;
 use ostler_client::{AttemptError, Client, Connecting, ServerAddress, Transport};
 use ostler_tls::rustls;
 use serde::Deserialize;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::Access;
 use crate::http::{self, ApiError};

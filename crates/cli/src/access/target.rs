@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use ostler_client::connection::net::timeout;
 use ostler_client::connection::{Client, ConnectError};
 use ostler_client::{Chroot, ConnectString};
 
@@ -207,7 +208,7 @@ impl Target {
     /// Returns the servers for four-letter words, and the settings with which to send them.
     pub(crate) async fn words(&self, time_limit: Duration) -> Result<(ConnectString, Access), TargetError> {
         // A frozen server does not respond on its socket.
-        let local = match tokio::time::timeout(time_limit, self.local(Choice::DefaultServer)).await {
+        let local = match timeout(time_limit, self.local(Choice::DefaultServer)).await {
             Ok(local) => local?,
             Err(late) => match self.data_dir.clone() {
                 Some(dir) => return Err(LocalError::NotRunning { dir, cause: late.to_string() }.into()),

@@ -8,10 +8,10 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
+use ostler_client::connection::net::timeout;
 use ostler_tls::rustls::ClientConfig;
 use ostler_types::member::host_port;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use crate::http;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ostler_client::connection::net::timeout;
 use ostler_diagnosis::{
     Cause, Circumstances, FullRecord, Life, List, Listed, PathMatch, State, diagnose, merge,
 };
@@ -118,7 +119,7 @@ impl Source {
                 }
             }
         };
-        let Ok(answer) = tokio::time::timeout(DELETION_SEARCH, search).await else {
+        let Ok(answer) = timeout(DELETION_SEARCH, search).await else {
             eprintln!(
                 "The server is busy with another search, so a deletion by a client's request is not shown."
             );

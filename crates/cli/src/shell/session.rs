@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ostler_client::connection::net::timeout;
 use ostler_client::{Client, ConnectError, ConnectString, State, Status};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::args::ShellArgs;
 use super::events::Events;

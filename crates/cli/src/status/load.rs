@@ -1,5 +1,6 @@
 //! Reads `/api/v1/load` for `ostler top`, and prints its tables.
 
+use ostler_client::connection::net::timeout;
 use ostler_diagnosis::load::{Breakdown, Limits, Origin, Rates, Row, Usage};
 use serde::{Deserialize, Serialize};
 
@@ -57,9 +58,7 @@ impl Source<'_> {
 
     async fn local(&self) -> Result<Option<Endpoint>, TargetError> {
         // A frozen server does not respond on its socket.
-        let found =
-            tokio::time::timeout(self.args.status.time_limit(), self.target.find(Choice::DefaultServer))
-                .await;
+        let found = timeout(self.args.status.time_limit(), self.target.find(Choice::DefaultServer)).await;
         Ok(match found.ok().transpose()? {
             Some(Found::Server(server)) => Some(Endpoint::Local(server)),
             _ => None,

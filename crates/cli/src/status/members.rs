@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ostler_client::connection::ConnectOptions;
+use ostler_client::connection::net::timeout;
 use ostler_client::{ConnectString, ServerAddress};
 use ostler_types::ErrorCode;
 use ostler_types::member::{Role, ServerSpec};
 use serde::{Serialize, Serializer};
-use tokio::time::timeout;
 
 use crate::access::{self, Access, MemberAddress, configured_members, remedy};
 use crate::{attempt_timeout, four_letter};

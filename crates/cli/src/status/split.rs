@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ostler_client::connection::net::{resolve, timeout};
 use ostler_diagnosis::health::{Level, Problem, listed};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::stats::Mode;
 use super::{ServerStatus, ask};
@@ -103,8 +104,10 @@ async fn without_aliases(
     for at in servers {
         let (answer, mut own) = (&answers[at], BTreeSet::new());
         let address = answer.member.address.to_string();
-        if let Ok(Ok(addresses)) = timeout(time_limit, tokio::net::lookup_host(&address)).await {
-            own.extend(addresses.map(Identifier::Address));
+        if let Ok(Ok(addresses)) =
+            timeout(time_limit, resolve(&answer.member.address.host, answer.member.address.port)).await
+        {
+            own.extend(addresses.into_iter().map(Identifier::Address));
         }
         if let Some(report) = answer.state.report() {
             own.insert(Identifier::Id(report.server));

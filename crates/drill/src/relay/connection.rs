@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use ostler_connection::Session;
 use ostler_connection::frames::FrameBuffer;
+use ostler_connection::net::connect_to_any;
 use ostler_types::{SessionId, Xid};
 use ostler_wire::frame::LENGTH_BYTES;
 use ostler_wire::keeper::Handshake;
@@ -234,7 +235,8 @@ impl Connection<'_> {
             }
             route.server
         };
-        Input::split(TcpStream::connect(&self.shared.servers[server]).await?).map(Some)
+        let addresses = tokio::net::lookup_host(&self.shared.servers[server]).await?.collect();
+        Input::split(connect_to_any(addresses).await?).map(Some)
     }
 
     async fn pass_through(&self, mut from_client: Input, mut to_client: OwnedWriteHalf) -> io::Result<()> {

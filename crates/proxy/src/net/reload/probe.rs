@@ -14,6 +14,8 @@ use crate::net::status_request::StatusRequest;
 
 /// Time for the listed servers. Clients are served meanwhile.
 const SEEDS_TIMEOUT: Millis = Millis(5_000);
+/// Further time for the lookups of their names. glibc waits 5 s for a silent name server.
+const LOOKUP_TIMEOUT: Millis = Millis(6_000);
 /// Time for the discovered members. Clients wait meanwhile, and the running proxy ends the trial after a second.
 const MEMBERS_TIMEOUT: Millis = Millis(600);
 
@@ -33,7 +35,8 @@ impl Probe {
             std::thread::spawn(move || drop(sender.send(ask_seed(&name, tls.as_ref()))));
         }
         drop(sender);
-        let (deadline, mut result) = (clock::now() + SEEDS_TIMEOUT, Err(NO_RESPONSE.to_owned()));
+        let (deadline, mut result) =
+            (clock::now() + LOOKUP_TIMEOUT + SEEDS_TIMEOUT, Err(NO_RESPONSE.to_owned()));
         while result.is_err()
             && let Ok(next) = results.recv_timeout(clock::until(deadline, clock::now()))
         {

@@ -37,6 +37,8 @@ pub trait StorageBackend: Send + Sync {
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
     /// Writes a file atomically and durably.
     fn write(&self, name: &str, content: &mut dyn Read) -> Result<()>;
+    /// Like [`write`](Self::write), but returns `false` if the file exists. A backend that cannot tell replaces it.
+    fn create(&self, name: &str, content: &[u8]) -> Result<bool>;
     /// Removes a file if it exists.
     fn remove(&self, name: &str) -> Result<()>;
     /// Removes incomplete files left in a folder by crashed servers, if the backend can list them.

@@ -8,7 +8,7 @@ pub struct Contents {
     pub cluster_id: u64,
     /// Oldest first.
     pub snapshots: Vec<SavedSnapshot>,
-    /// Sorted by first entry. Overlapping files agree on the entries they share.
+    /// Sorted by first entry. Overlapping files agree, unless two copies of the cluster wrote at the same moment.
     pub log: Vec<SavedLog>,
 }
 

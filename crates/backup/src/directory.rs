@@ -32,8 +32,13 @@ impl Directory {
         Directory { root: root.to_owned() }
     }
 
-    /// Copies to a temporary file, and renames it once it is durable.
-    fn copy(&self, name: &str, content: &mut dyn Read) -> io::Result<()> {
+    /// Copies to a temporary file, and calls `rename` once that is durable.
+    fn copy(
+        &self,
+        name: &str,
+        content: &mut dyn Read,
+        rename: impl FnOnce(&Path, &Path) -> io::Result<()>,
+    ) -> io::Result<()> {
         let target = self.root.join(name);
         let folder = target.parent().expect("names have a folder");
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(folder)?;
@@ -47,7 +52,7 @@ impl Directory {
                 io::copy(&mut BufReader::with_capacity(COPY_BYTES, content), &mut file)?;
                 file.sync_all()
             })
-            .and_then(|()| fs::rename(&unfinished, &target));
+            .and_then(|()| rename(&unfinished, &target));
         if written.is_err() {
             // The disk may be full.
             let _ = fs::remove_file(&unfinished);
@@ -111,7 +116,21 @@ impl StorageBackend for Directory {
     }
 
     fn write(&self, name: &str, content: &mut dyn Read) -> Result<()> {
-        self.copy(name, content).map_err(|error| self.explain(name, error))
+        self.copy(name, content, |from, to| fs::rename(from, to)).map_err(|error| self.explain(name, error))
+    }
+
+    fn create(&self, name: &str, mut content: &[u8]) -> Result<bool> {
+        let mut is_created = true;
+        let rename = |from: &Path, to: &Path| match fs::hard_link(from, to) {
+            // Some network file systems have no hard links.
+            Err(_) if !to.exists() => fs::rename(from, to),
+            linked => {
+                is_created = linked.is_ok();
+                fs::remove_file(from)
+            }
+        };
+        self.copy(name, &mut content, rename).map_err(|error| self.explain(name, error))?;
+        Ok(is_created)
     }
 
     fn remove(&self, name: &str) -> Result<()> {
@@ -167,6 +186,18 @@ mod tests {
         directory.remove("a/b/2").unwrap();
         assert!(matches!(directory.read("a/b/2", 0..1), Err(PlaceError::Missing(_))));
         assert_eq!(directory.folders().unwrap(), ["a"]);
+    }
+
+    #[test]
+    fn creating_a_file_never_replaces_one() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path());
+        assert_eq!(
+            [b"one", b"two"].map(|content| directory.create("a/b/1", content).unwrap()),
+            [true, false]
+        );
+        assert_eq!(directory.read("a/b/1", 0..3).unwrap(), "one");
+        assert_eq!(fs::read_dir(root.path().join("a/b")).unwrap().count(), 1);
     }
 
     #[test]

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use serde::Serialize;
-use time::OffsetDateTime;
 
-use crate::{Contents, Hole, PlaceError, Store, StoreAddress, StoreError, StoreSettings};
+use crate::display_time::DisplayTime;
+use crate::{Contents, Heartbeat, Hole, PlaceError, Store, StoreAddress, StoreError, StoreSettings};
 
 /// The backups in a store. `Display` prints them as text.
 #[derive(Clone, Debug, Serialize)]
@@ -30,6 +30,8 @@ pub struct ClusterListing {
     pub bytes: u64,
     /// Gaps in the archived log.
     pub holes: Vec<Hole>,
+    /// The last report of a running server. Releases before 0.8.0 write none.
+    pub heartbeat: Option<Heartbeat>,
 }
 
 /// A snapshot.
@@ -56,10 +58,11 @@ impl Listing {
         }
         let store = Store::open(address, settings)?;
         let clusters = store.clusters()?;
-        let clusters: Result<Vec<_>, StoreError> =
-            clusters.into_iter().map(|id| Ok(ClusterListing::of(&store.contents(id)?))).collect();
+        let clusters: Result<Vec<_>, StoreError> = clusters
+            .into_iter()
+            .map(|id| Ok(ClusterListing::of(&store.contents(id)?, store.heartbeat(id)?)))
+            .collect();
         let mut clusters = clusters?;
-        // The current cluster comes last.
         clusters.sort_by_key(|cluster| cluster.last_ms);
         Ok(Listing { store: address.to_owned(), clusters })
     }
@@ -71,7 +74,7 @@ impl Listing {
 }
 
 impl ClusterListing {
-    fn of(contents: &Contents) -> ClusterListing {
+    fn of(contents: &Contents, heartbeat: Option<Heartbeat>) -> ClusterListing {
         let Contents { cluster_id, snapshots, log } = contents;
         let listed = |snapshot: &super::SavedSnapshot| SnapshotListing {
             file: snapshot.name(),
@@ -90,6 +93,7 @@ impl ClusterListing {
             last_ms: times.max(),
             bytes: sizes.sum(),
             holes: contents.holes(),
+            heartbeat,
         }
     }
 }
@@ -106,7 +110,7 @@ impl fmt::Display for Listing {
 
 impl fmt::Display for ClusterListing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ClusterListing { cluster_id, snapshots, last_index, last_ms, bytes, holes } = self;
+        let ClusterListing { cluster_id, snapshots, last_index, last_ms, bytes, holes, heartbeat } = self;
         write!(f, "cluster {cluster_id}, {} MiB", bytes.div_ceil(1 << 20))?;
         match (snapshots.first(), last_ms) {
             (Some(first), Some(last_ms)) => write!(
@@ -117,6 +121,7 @@ impl fmt::Display for ClusterListing {
             )?,
             _ => write!(f, ": no snapshot, so nothing can be restored")?,
         }
+        heartbeat.iter().try_for_each(|heartbeat| write!(f, "\n  {heartbeat}"))?;
         for SnapshotListing { index, created_ms, bytes, checked, .. } in snapshots {
             let checked = if *checked { "checked" } else { "not checked" };
             write!(
@@ -132,19 +137,6 @@ impl fmt::Display for ClusterListing {
     }
 }
 
-/// Displays Unix milliseconds as `2026-12-24 18:00:00Z`.
-struct DisplayTime(u64);
-
-impl fmt::Display for DisplayTime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX);
-        let at = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let (hour, minute, second) = at.to_hms();
-        let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-        write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::contents::tests::contents;
@@ -153,7 +145,7 @@ mod tests {
     #[test]
     fn the_listing_shows_the_restorable_period() {
         let contents = contents(&[(10, 1_798_113_600), (90, 1_798_135_200)], &[(11, 50), (60, 95)]);
-        let told = ClusterListing::of(&contents).to_string();
+        let told = ClusterListing::of(&contents, None).to_string();
         assert_eq!(
             told,
             "cluster 0000000000000001, 1 MiB: from 2026-12-24 12:00:00Z to 2026-12-24 18:00:00Z, up to log entry 95\n  \

@@ -4,6 +4,7 @@
 //!  <cluster>/snapshots/<index>-<time>.snap     the state after the log entry `index`
 //!  <cluster>/snapshots/<index>-<time>.checked  marker: the snapshot was read back and verified
 //!  <cluster>/log/<first>-<last>-<time>.log     the committed log entries from `first` to `last`
+//!  <cluster>/state/heartbeat.json              the last report of a running server
 //! ```
 //!
 //! Numbers have 16 hexadecimal digits, so names sort as numbers do. Times are UTC, as `20261224T180000Z`.
@@ -14,6 +15,7 @@ use time::{Date, Month, OffsetDateTime, Time};
 
 pub const SNAPSHOTS: &str = "snapshots";
 pub const LOG: &str = "log";
+pub const STATE: &str = "state";
 const SNAPSHOT: &str = ".snap";
 const CHECKED: &str = ".checked";
 const LOG_PART: &str = ".log";
@@ -49,6 +51,10 @@ pub struct SavedLog {
 /// The folder of a cluster's backups.
 pub fn cluster(id: u64) -> String {
     format!("{id:016x}")
+}
+
+pub(crate) fn heartbeat(id: u64) -> String {
+    format!("{id:016x}/{STATE}/heartbeat.json")
 }
 
 pub(crate) fn parse_cluster(name: &str) -> Option<u64> {

@@ -27,7 +27,10 @@ pub fn expired(contents: &Contents, keep: Duration, interval: Duration, now_ms: 
     // Marker files are removed before their snapshots, so that a crash leaves no orphaned markers.
     let notes = expiring.iter().filter(|snapshot| snapshot.is_checked).map(SavedSnapshot::checked_name);
     let files = expiring.iter().map(SavedSnapshot::name);
-    let log = log.iter().filter(|file| file.last <= left[0].index).map(SavedLog::name);
+    // Servers recognize their history by the last file.
+    let end = log.iter().map(|file| file.last).max();
+    let log =
+        log.iter().filter(|file| file.last <= left[0].index && Some(file.last) != end).map(SavedLog::name);
     notes.chain(files).chain(log).collect()
 }
 
@@ -69,6 +72,12 @@ mod tests {
         assert_eq!(left(&snapshots[..2], &[(1, 150)], 1, 1_000_000), (vec![100, 200], vec![1]));
         assert_eq!(left(&[], &[(1, 150)], 1, 1_000_000), (vec![], vec![1]), "nobody knows what it is for");
         assert_eq!(left(&snapshots, &[], 1, 0).0.len(), 4, "a clock that is far behind removes nothing");
+    }
+
+    #[test]
+    fn the_last_log_file_of_an_idle_cluster_stays() {
+        let snapshots = [1, 2, 3, 4].map(|hour| (100, hour * HOUR));
+        assert_eq!(left(&snapshots, &[(1, 50), (51, 100)], 1, 1_000), (vec![100; 3], vec![51]));
     }
 
     #[test]

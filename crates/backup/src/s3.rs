@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::{Error, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig};
 use ostler_platform::side_task;
 use tokio::runtime::Runtime;
 
@@ -41,6 +41,8 @@ pub struct S3 {
     with_checksums: AmazonS3,
     /// Set for Amazon S3, and once another service has asked for a checksum.
     sends_checksums: AtomicBool,
+    /// Cleared once the service has refused an upload with `If-None-Match`, and accepted it without.
+    has_conditional_put: AtomicBool,
     runtime: Runtime,
 }
 
@@ -78,17 +80,29 @@ impl S3 {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(side_task::isolate_thread).build();
         let runtime = runtime.map_err(|error| PlaceError::failed(&shown, error))?;
-        Ok(S3 { prefix: prefix.to_owned(), store, with_checksums, sends_checksums, runtime, shown })
+        let has_conditional_put = AtomicBool::new(true);
+        Ok(S3 {
+            prefix: prefix.to_owned(),
+            store,
+            with_checksums,
+            sends_checksums,
+            has_conditional_put,
+            runtime,
+            shown,
+        })
     }
 
     fn path(&self, name: &str) -> Path {
         Path::from(format!("{}/{name}", self.prefix))
     }
 
+    fn for_uploads(&self) -> &AmazonS3 {
+        if self.sends_checksums.load(Ordering::Relaxed) { &self.with_checksums } else { &self.store }
+    }
+
     /// Uploads the first part of a file. Returns the upload if further parts may follow.
     fn begin_upload(&self, name: &str, part: Bytes) -> Result<Option<Box<dyn MultipartUpload>>> {
-        let store =
-            if self.sends_checksums.load(Ordering::Relaxed) { &self.with_checksums } else { &self.store };
+        let store = self.for_uploads();
         if part.len() < PART_BYTES {
             return self.wait(name, store.put(&self.path(name), part.into())).map(|_| None);
         }
@@ -218,6 +232,24 @@ impl StorageBackend for S3 {
             }
         };
         send_rest().inspect_err(|_| self.abort(name, &mut *upload))
+    }
+
+    fn create(&self, name: &str, mut content: &[u8]) -> Result<bool> {
+        if content.len() >= PART_BYTES || !self.has_conditional_put.load(Ordering::Relaxed) {
+            return self.write(name, &mut content).map(|()| true);
+        }
+        let (path, payload) = (self.path(name), content.to_vec().into());
+        let created = self.wait(name, async {
+            match self.for_uploads().put_opts(&path, payload, PutMode::Create.into()).await {
+                Err(Error::AlreadyExists { .. }) => Ok(false),
+                result => result.map(|_| true),
+            }
+        });
+        let Err(error @ PlaceError::Failed { .. }) = created else { return created };
+        self.write(name, &mut content)?;
+        // Services refuse the header with various errors. A transient failure is mistaken for that, which loses only this guard.
+        self.has_conditional_put.store(asks_for_checksum(&error), Ordering::Relaxed);
+        Ok(true)
     }
 
     fn remove(&self, name: &str) -> Result<()> {

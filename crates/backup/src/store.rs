@@ -4,12 +4,13 @@ use std::io::{self, Read, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use ostler_storage::{ArchivedLog, ArchivedLogError, Entry};
+use ostler_storage::{ArchivedLog, ArchivedLogError, Entry, LogReadError};
 
 use crate::backend::StorageBackend;
 use crate::directory::Directory;
+use crate::heartbeat::HEARTBEAT_BYTES;
 use crate::s3::S3;
-use crate::{Contents, PlaceError, SavedLog, SavedSnapshot, StoreAddress, StoreSettings, names};
+use crate::{Contents, Heartbeat, PlaceError, SavedLog, SavedSnapshot, StoreAddress, StoreSettings, names};
 
 /// Chunk size for downloads.
 const READ_BYTES: u64 = 8 << 20;
@@ -37,12 +38,17 @@ pub enum StoreError {
         /// Index of the first entry after the gap.
         next: u64,
     },
-    /// The store is ahead of this server. Writing would mix two histories in one folder.
+    /// Two files have different entries with the same index.
     #[error(
-        "the store has log entries that this server lacks. If the server was started from an old copy of \
-         its data, set ostler.backup.to to a new location; the existing backups are left unchanged"
+        "{} and {} differ from log entry {index} on, because two copies of the cluster wrote to that folder. Select the \
+         folder in which one of them continued with --cluster, or an earlier state with --at or --zxid; `ostler snapshot \
+         list` shows the folders",
+        .files[0], .files[1]
     )]
-    OtherHistory,
+    Contradiction { index: u64, files: [String; 2] },
+    /// The server's own log cannot be read.
+    #[error(transparent)]
+    OwnLog(#[from] LogReadError),
     /// The store shares a nearly full disk with the server's data, which takes priority.
     #[error(
         "{store} is on the same disk as this server's data, which needs the remaining {free_mib} MiB: \
@@ -158,6 +164,10 @@ impl Store {
     /// # Errors
     /// The file cannot be read or is corrupt.
     pub fn read_log(&self, file: &SavedLog) -> Result<Vec<Entry>, StoreError> {
+        Ok(self.read_log_with_hash(file)?.0)
+    }
+
+    pub(crate) fn read_log_with_hash(&self, file: &SavedLog) -> Result<(Vec<Entry>, u64), StoreError> {
         let name = file.name();
         let bytes = self.place.read(&name, 0..file.bytes)?;
         let wrong = |error| StoreError::Log { name: name.clone(), error };
@@ -167,14 +177,87 @@ impl Store {
         if indexes != Some((file.first, file.last)) || log.identity.cluster_id != file.cluster_id {
             return Err(wrong(ArchivedLogError::Damaged("its entries do not match its file name")));
         }
-        Ok(log.entries)
+        Ok((log.entries, ArchivedLog::hash_of(&bytes)))
     }
 
-    /// The archived entries from `first` on, in order, each once. One file at a time is in memory.
+    /// Reads only the hash of a log file.
+    pub(crate) fn log_hash(&self, file: &SavedLog) -> Result<u64, StoreError> {
+        let range = file.bytes.saturating_sub(size_of::<u64>() as u64)..file.bytes;
+        Ok(ArchivedLog::hash_of(&self.place.read(&file.name(), range)?))
+    }
+
+    /// Returns the heartbeat of a folder; `None` if it is missing or corrupt.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn heartbeat(&self, cluster_id: u64) -> Result<Option<Heartbeat>, StoreError> {
+        match self.place.read(&names::heartbeat(cluster_id), 0..HEARTBEAT_BYTES as u64) {
+            Err(PlaceError::Missing(_)) => Ok(None),
+            bytes => Ok(Heartbeat::decode(&bytes?)),
+        }
+    }
+
+    pub fn write_heartbeat(&self, cluster_id: u64, heartbeat: &Heartbeat) -> Result<(), StoreError> {
+        self.write(&names::heartbeat(cluster_id), &mut &*heartbeat.encode())
+    }
+
+    /// Fails if the files that have the entry `index` contradict the files that overlap them, at that entry or before. The
+    /// state there may then belong to either of two histories.
+    ///
+    /// # Errors
+    /// [`StoreError::Contradiction`], or the store cannot be read.
+    pub fn check_agreement(&self, contents: &Contents, index: u64) -> Result<(), StoreError> {
+        let Some(file) = contents.log.iter().rfind(|file| (file.first..=file.last).contains(&index)) else {
+            return Ok(());
+        };
+        let entries = self.read_log_if_intact(file)?;
+        match self.first_contradiction(&contents.log, file, &entries)? {
+            Some((at, error)) if at <= index => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Compares the entries of `file` with the other files that overlap it. Returns the lowest index that differs, and the error for it.
+    pub(crate) fn first_contradiction(
+        &self,
+        all: &[SavedLog],
+        file: &SavedLog,
+        entries: &[Entry],
+    ) -> Result<Option<(u64, StoreError)>, StoreError> {
+        let mut found = Vec::new();
+        let begun = all.iter().take_while(|other| other.first <= file.last);
+        for other in begun.filter(|other| *other != file && file.first <= other.last) {
+            let own = |index: u64| entries.get(usize::try_from(index.checked_sub(file.first)?).ok()?);
+            let differs = |entry: &Entry| own(entry.index).is_some_and(|own| own != entry);
+            found.extend(
+                self.read_log_if_intact(other)?.into_iter().find(differs).map(|entry| (entry.index, other)),
+            );
+        }
+        let error =
+            |index, other: &SavedLog| StoreError::Contradiction { index, files: [file.name(), other.name()] };
+        Ok(found.into_iter().min().map(|(index, other)| (index, error(index, other))))
+    }
+
+    /// Returns no entries for a file that is corrupt, or that a longer one has replaced.
+    fn read_log_if_intact(&self, file: &SavedLog) -> Result<Vec<Entry>, StoreError> {
+        match self.read_log(file) {
+            Err(StoreError::Log { .. } | StoreError::Place(PlaceError::Missing(_))) => Ok(Vec::new()),
+            entries => entries,
+        }
+    }
+
+    /// The archived entries from `first` on, in order, each once. They end with an error where two files contradict each other.
     pub fn entries(&self, contents: &Contents, first: u64) -> Entries {
-        let files = contents.log.clone().into_iter();
-        let (cluster_id, read) = (contents.cluster_id, Vec::new().into_iter());
-        Entries { store: self.clone(), cluster_id, files, next: first.max(1), read, has_listed_again: false }
+        Entries {
+            store: self.clone(),
+            cluster_id: contents.cluster_id,
+            files: contents.log.clone(),
+            passed: 0,
+            next: first.max(1),
+            read: Vec::new().into_iter(),
+            contradiction: None,
+            has_listed_again: false,
+        }
     }
 
     pub fn write(&self, name: &str, content: &mut dyn Read) -> Result<(), StoreError> {
@@ -183,7 +266,7 @@ impl Store {
 
     /// Removes incomplete files left by crashed servers.
     pub fn remove_incomplete(&self, cluster_id: u64) {
-        for folder in [names::SNAPSHOTS, names::LOG] {
+        for folder in [names::SNAPSHOTS, names::LOG, names::STATE] {
             self.place.remove_incomplete(&format!("{}/{folder}", names::cluster(cluster_id)));
         }
     }
@@ -197,9 +280,14 @@ impl Store {
 pub struct Entries {
     store: Store,
     cluster_id: u64,
-    files: std::vec::IntoIter<SavedLog>,
+    /// Sorted by first entry.
+    files: Vec<SavedLog>,
+    /// Number of files at the start that overlap none of the unread ones.
+    passed: usize,
     next: u64,
     read: std::vec::IntoIter<Entry>,
+    /// The error that follows `read`.
+    contradiction: Option<StoreError>,
     has_listed_again: bool,
 }
 
@@ -207,12 +295,28 @@ impl Entries {
     /// Reads the next file with unread entries; `None` if there is none.
     fn read_next_file(&mut self) -> Option<Result<(), StoreError>> {
         let next = self.next;
-        let file = self.files.find(|file| file.last >= next)?;
+        if let Some(error) = self.contradiction.take() {
+            return Some(Err(error));
+        }
+        // Of the files that have the entry, the longest. A store that refuses deletions keeps all of its predecessors.
+        let files = &self.files[self.passed..];
+        let (begun, later) = files.split_at(files.partition_point(|file| file.first <= next));
+        let file =
+            *begun.iter().filter(|file| file.last >= next).max_by_key(|file| file.last).or(later.first())?;
+        self.passed += files.iter().take_while(|other| other.last < file.first).count();
         if file.first > next {
             return Some(Err(StoreError::Hole { after: next - 1, next: file.first }));
         }
         match self.store.read_log(&file) {
-            Ok(entries) => {
+            Ok(mut entries) => {
+                match self.store.first_contradiction(&self.files[self.passed..], &file, &entries) {
+                    Ok(Some((index, error))) => {
+                        entries.retain(|entry| entry.index < index);
+                        self.contradiction = Some(error);
+                    }
+                    Ok(None) => {}
+                    Err(error) => return Some(Err(error)),
+                }
                 self.read = entries.into_iter();
                 self.has_listed_again = false;
                 Some(Ok(()))
@@ -221,7 +325,7 @@ impl Entries {
             Err(StoreError::Place(PlaceError::Missing(_))) if !self.has_listed_again => {
                 self.has_listed_again = true;
                 match self.store.contents(self.cluster_id) {
-                    Ok(contents) => self.files = contents.log.into_iter(),
+                    Ok(contents) => (self.files, self.passed) = (contents.log, 0),
                     Err(error) => return Some(Err(error)),
                 }
                 self.read_next_file()
@@ -242,7 +346,7 @@ impl Iterator for Entries {
                 return Some(Ok(entry));
             }
             if let Err(error) = self.read_next_file()? {
-                self.files = Vec::new().into_iter();
+                self.passed = self.files.len();
                 return Some(Err(error));
             }
         }
@@ -266,7 +370,13 @@ mod tests {
     }
 
     fn write(store: &Store, first: u64, last: u64) -> SavedLog {
-        let entry = |index| Entry { term: 1, index, kind: 0, data: index.to_string().into() };
+        write_diverging(store, first, last, u64::MAX)
+    }
+
+    /// Writes a file of a copy, whose entries differ from `fork` on.
+    fn write_diverging(store: &Store, first: u64, last: u64, fork: u64) -> SavedLog {
+        let entry =
+            |index| Entry { term: 1, index, kind: 0, data: format!("{index} {}", index < fork).into() };
         let identity = Identity { cluster_id: 7, node_id: first };
         let bytes = ArchivedLog { identity, entries: (first..=last).map(entry).collect() }.encode();
         let file = SavedLog { cluster_id: 7, first, last, read_ms: 0, bytes: bytes.len() as u64 };
@@ -307,6 +417,27 @@ mod tests {
         bytes[60] ^= 1;
         std::fs::write(&file, bytes).unwrap();
         assert!(read(store.entries(&contents, 8)).1.unwrap().contains("does not match its hash"));
+    }
+
+    #[test]
+    fn entries_end_with_an_error_where_two_files_contradict_each_other() {
+        for (first, last) in [(6, 8), (6, 12), (3, 8), (8, 20)] {
+            let (_root, store) = store(&[(1, 5), (6, 10), (11, 15)]);
+            let other = write_diverging(&store, first, last, 8);
+            let contents = store.contents(7).unwrap();
+            let (indexes, failure) = read(store.entries(&contents, 2));
+            assert_eq!(indexes, [2, 3, 4, 5, 6, 7]);
+            let failure = failure.unwrap();
+            assert!(failure.contains(&other.name()) && failure.contains("from log entry 8 on"), "{failure}");
+            assert_eq!(
+                read(store.entries(&contents, 9)).0,
+                [0; 0],
+                "the snapshot before them may be of either"
+            );
+            assert!(
+                store.check_agreement(&contents, 7).is_ok() && store.check_agreement(&contents, 10).is_err()
+            );
+        }
     }
 
     #[test]

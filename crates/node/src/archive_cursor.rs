@@ -31,12 +31,6 @@ impl ArchiveCursor {
         self.reader.read(ArchiveCursor::limit(status), max_bytes).inspect_err(|_| self.close())
     }
 
-    /// Returns whether this server's log has another entry in the place of an archived one. A purged entry contradicts nothing.
-    pub fn contradicts(&self, archived: &Entry, status: &CoreStatus) -> bool {
-        let own = self.reader.starting_at(archived.index).read(ArchiveCursor::limit(status), 1);
-        own.is_ok_and(|own| own.first().is_some_and(|own| own != archived))
-    }
-
     /// Releases the buffer and the open segment, which would keep its disk space after a purge.
     pub fn close(&mut self) {
         self.reader = self.reader.starting_at(self.reader.next_index());

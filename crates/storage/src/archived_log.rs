@@ -81,6 +81,11 @@ impl ArchivedLog {
         file
     }
 
+    /// Returns the hash with which a file ends, given the file or its last 8 bytes; 0 if there are fewer.
+    pub fn hash_of(file: &[u8]) -> u64 {
+        file.last_chunk().map_or(0, |hash| u64::from_le_bytes(*hash))
+    }
+
     /// Decodes a complete file and verifies its hash.
     ///
     /// # Errors

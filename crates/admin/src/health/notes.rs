@@ -63,6 +63,8 @@ fn notes(metrics: &Metrics) -> Vec<Note> {
         Kind::BackupsFailing,
         backups.as_ref().and_then(|backups| backups.lasting_failure()).map(Reason::parse),
     ));
+    let shared_store = backups.as_ref().and_then(|backups| backups.shared_store());
+    notes.extend(noted(Kind::BackupsFailing, shared_store.map(Reason::parse)));
     notes.extend(low_memory(metrics));
     notes.extend(full_disk(metrics));
     notes.extend(metrics.outlook_notes());

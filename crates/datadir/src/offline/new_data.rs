@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ostler_backup::BackupPosition;
 use ostler_config::{DataConfig, Overrides};
+use ostler_platform::clock;
 use ostler_storage::{DiskError, FileLock, Identity, SUBDIRECTORY};
 use ostler_tree::State;
 use ostler_types::Zxid;
@@ -55,12 +57,13 @@ impl NewData {
         self.fill_as(recovery::new_identity(), state, None)
     }
 
-    /// Like [`fill`](Self::fill), with a given identity. `backup` is the last zxid of the backup that `state` comes from.
+    /// Like [`fill`](Self::fill), with a given identity. `backup` is the last zxid and the cluster id of the backup that `state`
+    /// comes from.
     pub(crate) fn fill_as(
         self,
         identity: Identity,
         mut state: State,
-        backup: Option<Zxid>,
+        backup: Option<(Zxid, u64)>,
     ) -> Result<Identity, NewDataError> {
         let config = self.config()?;
         recovery::write_founding(&recovery::open(&config)?, identity, &mut state, &config)?;
@@ -72,8 +75,11 @@ impl NewData {
         if found != expected {
             return Err(NewDataError::Differs { expected, found });
         }
-        if let Some(zxid) = backup {
+        if let Some((zxid, from)) = backup {
             recovery::data_paths(&config).mark_restored(zxid).map_err(recovery::RecoveryError::from)?;
+            let (dir, _) = recovery::directories(&config);
+            let position = BackupPosition::restored(identity.cluster_id, from, clock::wall_ms() as u64);
+            position.write(&dir).map_err(io_error("write to", &dir))?;
         }
         for dir in &self.dirs {
             Owner::of(dir).inspect(|owner| owner.adopt(dir, Some(WORK)));

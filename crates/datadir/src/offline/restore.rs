@@ -201,7 +201,11 @@ fn create_data_dir(
     let ended_ephemerals = ephemerals - state.ephemeral_count();
     progress(format_args!("writing {znodes} znodes to {} and verifying them", options.into.display()));
     let identity = crate::recovery::new_identity().succeeding(cluster_id);
-    NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state, Some(snapshot_zxid))?;
+    NewData::begin(&options.into, options.log_dir())?.fill_as(
+        identity,
+        state,
+        Some((snapshot_zxid, cluster_id)),
+    )?;
     Ok(RestoreReport {
         data_dir: options.into.clone(),
         cluster_id: format!("{:016x}", identity.cluster_id),

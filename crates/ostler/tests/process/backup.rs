@@ -141,7 +141,7 @@ fn a_server_that_was_started_from_an_old_copy_of_its_data_does_not_mix_two_histo
     let store = Store::open(path.to_str().unwrap(), &StoreSettings::default()).unwrap();
     let found = || contents(&store).map(|contents| archived(&store, &contents, contents.snapshots[0].index));
     let first = Server::start(dir.path(), &settings);
-    wait_for("the first backup", || contents(&store).is_some());
+    let folder = wait_for("the first backup", || contents(&store)).cluster_id;
     first.stop();
     assert!(std::process::Command::new("cp").arg("-a").args([&data, &old]).status().unwrap().success());
     let second = Server::start(dir.path(), &settings);
@@ -153,8 +153,11 @@ fn a_server_that_was_started_from_an_old_copy_of_its_data_does_not_mix_two_histo
     std::fs::rename(&old, &data).unwrap();
     let third = Server::start(dir.path(), &settings);
     block_on(async { write(&third.client().await, 100..400).await });
-    third.wait_for_log("the store has log entries that this server lacks");
-    assert_eq!(found(), Some((0..100).collect()));
+    third.wait_for_log("another copy of this cluster has used the backup store");
+    third.wait_for_log("backup created and verified");
+    let old = store.contents(folder).unwrap();
+    assert_eq!(archived(&store, &old, old.snapshots[0].index), (0..100).collect());
+    assert_eq!((store.clusters().unwrap().len(), old.snapshots.len()), (2, 1));
 }
 
 /// Starts a server that backs up to an S3 bucket.

@@ -2,19 +2,22 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
-use ostler_backup::{Store, StoreAddress, StoreError};
+use ostler_backup::{Authority, ServerView, Store, StoreAddress, StoreError};
 use ostler_config::{BackupConfig, ServerConfig};
 use ostler_datadir::recovery;
 use ostler_datadir::snapshot_purge::SnapshotPurger;
 use ostler_engine::SharedState;
 use ostler_node::ArchiveCursor;
 use ostler_peers::Peers;
+use ostler_platform::clock;
 use ostler_storage::{Disk as _, Identity, LogReader, RealDisk, SnapshotStore};
 use ostler_types::ServerId;
+use parking_lot::Mutex;
 
 use super::role::{self, WriterRole};
 use super::stats::BackupStats;
@@ -43,13 +46,27 @@ pub(super) struct BackupContext {
     pub(super) stats: Arc<BackupStats>,
     /// Bytes of entries in one file, before compression and without the last entry. Also the size of reads from the store.
     pub(super) buffer_bytes: usize,
+    /// The directory with this server's snapshots.
+    pub(super) data_dir: PathBuf,
     log_dir: PathBuf,
     /// Whether this server archives the log. If so, the archived log continues a new snapshot without a gap.
     pub(super) is_writer: AtomicBool,
-    /// Set if the store holds a history of this cluster that diverges from this server's.
-    pub(super) has_other_history: AtomicBool,
+    /// `None` while this server does not know its folder.
+    pub(super) verified: Mutex<Option<Verified>>,
+    /// An index that must be archived without delay, because a snapshot waits for it; otherwise 0.
+    pub(super) awaited: AtomicU64,
     /// Set if the archived log has a gap, after which a snapshot is needed.
     is_snapshot_requested: AtomicBool,
+}
+
+/// The part of the store that is known to be this server's history.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Verified {
+    pub(super) folder: u64,
+    /// The last index.
+    pub(super) end: u64,
+    /// The retention period of the folder.
+    pub(super) keep: Duration,
 }
 
 impl BackupContext {
@@ -59,8 +76,8 @@ impl BackupContext {
         config: BackupConfig,
         stats: Arc<BackupStats>,
     ) -> BackupContext {
-        let (_, log_dir) = recovery::directories(&server.config.data);
-        let (is_writer, has_other_history, is_snapshot_requested) = Default::default();
+        let (data_dir, log_dir) = recovery::directories(&server.config.data);
+        let (is_writer, verified, awaited, is_snapshot_requested) = Default::default();
         let buffer_bytes = Sizes::new(&server.config).backup;
         BackupContext {
             server,
@@ -68,9 +85,11 @@ impl BackupContext {
             config,
             stats,
             buffer_bytes,
+            data_dir,
             log_dir,
             is_writer,
-            has_other_history,
+            verified,
+            awaited,
             is_snapshot_requested,
         }
     }
@@ -108,9 +127,33 @@ impl BackupContext {
         role::decide(self.server.status.mode(), self.server.id, leader, &self.linked())
     }
 
-    /// Returns the id that names the folder in the store. A relocation changes it, so that a copy leaves its original's backups alone.
-    pub(super) fn folder(&self) -> u64 {
+    /// Returns the folder that the cluster id and the deployment select. A relocation changes it.
+    pub(super) fn base_folder(&self) -> u64 {
         self.identity.backup_id(self.server.state.read().membership().deployment.id)
+    }
+
+    /// Returns the folder that this server has verified as its own.
+    pub(super) fn folder(&self) -> Option<u64> {
+        self.verified.lock().map(|verified| verified.folder)
+    }
+
+    /// Describes this server for operators who must tell two copies apart.
+    pub(super) fn description(&self) -> String {
+        let host =
+            std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| "localhost".to_owned());
+        format!("{}:{}", host.trim(), self.server.config.data.data_dir.display())
+    }
+
+    pub(super) fn view(&self, role: WriterRole, now: Instant) -> ServerView {
+        let (wall_ms, status) = (clock::wall_ms() as u64, self.server.status.core());
+        let authority = match status.is_leader {
+            true if status.membership.voters.len() <= 1 => Authority::OnlyVoter,
+            true => Authority::Leader,
+            false => Authority::Follower,
+        };
+        let state = self.server.state.read();
+        let (applied, znodes) = (state.applied_index().0, state.node_count() as u64 - 1);
+        ServerView { now, wall_ms, applied, znodes, authority, is_writer: role == WriterRole::Writer }
     }
 
     /// Returns the index of the last applied entry.

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ostler_backup::{PlaceError, SavedLog, Store, StoreError};
+use ostler_backup::{
+    BackupPosition, FolderSelector, SavedLog, Selected, SelectorConfig, ServerView, Store, StoreError,
+    first_to_archive,
+};
 use ostler_node::ArchiveCursor;
-use ostler_platform::clock;
 use ostler_storage::{ArchivedLog, Entry, Identity, LogReadError};
 
-use super::context::BackupContext;
+use super::context::{BackupContext, Verified};
+use super::own_log::ServerLog;
 use super::role::WriterRole;
 
 /// The newest file is replaced by a longer one until it reaches this size or this age.
@@ -24,23 +27,26 @@ const TAKEOVER_DELAY: (u32, Duration) = (4, Duration::from_secs(60));
 const MAX_PENDING_ENTRIES: u64 = 1_000;
 /// A server that has just joined lacks older entries. It waits this many takeover delays for a peer to archive them.
 const PEER_WAIT_FACTOR: u32 = 3;
+/// Interval between polls while a server that has just started waits for its folder.
+const SELECTION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct LogArchiver {
     context: Arc<BackupContext>,
-    /// See [`BackupContext::folder`].
-    folder: u64,
     store: Option<Store>,
-    /// Index of the last entry in the store; `None` before the first poll.
-    end: Option<u64>,
-    /// Greatest file name seen or written.
-    last_name: String,
+    selector: FolderSelector,
+    /// The position in this server's data directory.
+    saved: BackupPosition,
+    /// The folder of the last poll.
+    folder: Option<u64>,
+    /// Time since which this server has not known its folder.
+    waiting: Option<Instant>,
+    /// Index of the last entry in the folder, or `skipped`.
+    end: u64,
+    /// The index after which the log continues, at the beginning of a folder or after a gap.
+    skipped: u64,
     cursor: ArchiveCursor,
     newest: Option<ShortFile>,
-    /// The newest file at the first poll, until its entries are verified against this server's log.
-    unverified: Option<SavedLog>,
-    /// Time since which this server has lacked entries that are in the store.
-    behind: Option<Instant>,
-    /// Whether the first poll found a gap that no snapshot covers.
+    /// Whether the folder had a gap that no snapshot covers, when it was selected.
     has_found_gap: bool,
     /// Time since which the next entry to archive has been missing from this server's log.
     stuck: Option<Instant>,
@@ -76,20 +82,41 @@ enum ArchiveError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Log(#[from] LogReadError),
+    #[error(
+        "the store has log entries that this server cannot compare with its own. If its data is a copy, set \
+         ostler.backup.to to a new location; the existing backups are left unchanged"
+    )]
+    Unverified,
 }
 
 impl LogArchiver {
     pub(super) fn new(context: Arc<BackupContext>) -> LogArchiver {
+        let saved = BackupPosition::read(&context.data_dir, context.identity.cluster_id);
+        LogArchiver::continuing(context, saved)
+    }
+
+    fn continuing(context: Arc<BackupContext>, position: BackupPosition) -> LogArchiver {
+        context.is_writer.store(false, Ordering::Relaxed);
+        *context.verified.lock() = None;
+        let config = SelectorConfig {
+            identity: context.identity,
+            base_folder: context.base_folder(),
+            writer: context.description(),
+            interval: context.config.log_interval,
+            keep: context.config.keep,
+            peer_wait: takeover_delay(&context) * PEER_WAIT_FACTOR,
+        };
         LogArchiver {
             cursor: context.cursor(),
-            folder: context.folder(),
             context,
             store: None,
-            end: None,
-            last_name: String::new(),
+            selector: FolderSelector::new(config, position),
+            saved: position,
+            folder: None,
+            waiting: None,
+            end: 0,
+            skipped: 0,
             newest: None,
-            unverified: None,
-            behind: None,
             has_found_gap: false,
             stuck: None,
             has_taken_over: false,
@@ -104,25 +131,28 @@ impl LogArchiver {
     /// Archives new entries if the interval has elapsed. Call about once a second.
     pub(super) fn tick(&mut self, now: Instant) {
         let is_writer = self.context.is_writer.load(Ordering::Relaxed) && !self.has_failed;
-        let waiting = self.end.map_or(0, |end| self.context.applied().saturating_sub(end));
+        let waiting = self.context.applied().saturating_sub(self.end);
         // On a small disk a few large entries lead to a snapshot, and the next one purges them.
         let snapshots = self.context.server.status.snapshots_written();
         let is_purge_near =
             std::mem::replace(&mut self.snapshots, snapshots) != snapshots || waiting >= MAX_PENDING_ENTRIES;
-        if now < self.next_iteration && !(is_writer && is_purge_near) {
+        let is_urgent = is_writer && is_purge_near || self.is_awaited() && !self.has_failed;
+        if now < self.next_iteration && !is_urgent {
             return;
         }
         let role = self.context.role();
         if role == WriterRole::Inactive {
-            return;
+            self.waiting = None;
+            return self.selector.interrupt();
         }
-        if self.folder != self.context.folder() {
-            self.context.is_writer.store(false, Ordering::Relaxed);
-            self.context.has_other_history.store(false, Ordering::Relaxed);
-            *self = LogArchiver::new(self.context.clone());
+        // The view comes first, so that no file of the old folder is dated after a relocation. A server serves only after that.
+        let view = self.context.view(role, now);
+        if self.selector.base_folder() != self.context.base_folder() {
+            *self = LogArchiver::continuing(self.context.clone(), self.selector.position());
         }
         self.next_iteration = now + self.context.config.log_interval;
-        let result = self.archive(role == WriterRole::Writer, now);
+        let result = self.archive(&view);
+        self.save_position();
         self.has_failed = result.is_err();
         match result {
             Ok(true) => self.context.stats.log_succeeded(),
@@ -130,154 +160,176 @@ impl LogArchiver {
             Err(error) => {
                 self.cursor.close();
                 self.newest = None;
+                if !matches!(error, ArchiveError::Unverified) {
+                    self.waiting = None;
+                    self.selector.interrupt();
+                }
                 self.context.stats.log_failed(&error.to_string());
             }
         }
     }
 
     /// Returns whether the store has reached the checkpoint.
-    fn archive(&mut self, is_mine: bool, now: Instant) -> Result<bool, ArchiveError> {
-        let (read_ms, applied) = (clock::wall_ms(), self.context.applied());
+    fn archive(&mut self, view: &ServerView) -> Result<bool, ArchiveError> {
+        let (now, read_ms, applied) = (view.now, view.wall_ms as i64, view.applied);
         let store = match &self.store {
             Some(store) => store.clone(),
             None => self.store.insert(self.context.open()?).clone(),
         };
-        let mut end = self.poll_store(&store, applied)?;
-        let is_same = self.has_same_history(&store, now)?;
-        self.context.has_other_history.store(!is_same, Ordering::Relaxed);
-        if !is_same {
-            return Err(StoreError::OtherHistory.into());
-        }
-        if is_mine {
+        let Some(selected) = self.select(&store, view)? else { return self.wait_for_folder(view) };
+        if view.is_writer {
             self.has_taken_over = false;
-        } else if !self.has_taken_over && end < self.checkpoint.applied {
-            self.has_taken_over = now.duration_since(self.checkpoint.at) > self.takeover_delay();
+        } else if selected.is_new {
+            self.has_taken_over = true;
+        } else if !self.has_taken_over && self.end < self.checkpoint.applied {
+            self.has_taken_over = now.duration_since(self.checkpoint.at) > takeover_delay(&self.context);
             if self.has_taken_over {
                 tracing::info!("taking over log archiving: no other server is writing to this backup store");
             }
         }
-        let is_writer = is_mine || self.has_taken_over;
-        if is_writer {
-            if std::mem::take(&mut self.has_found_gap) {
-                self.report_gap(end);
+        let is_writer = view.is_writer || self.has_taken_over;
+        if selected.is_writable {
+            if is_writer && std::mem::take(&mut self.has_found_gap) {
+                self.report_gap(self.end);
             }
-            end = self.append_from(&store, end, applied, read_ms)?;
+            let mut written = Ok(());
+            if is_writer || self.is_awaited() {
+                written = self.append(&store, selected.folder, view);
+            }
+            written = written.and_then(|()| {
+                Ok(self.selector.renew_heartbeat(
+                    &store,
+                    selected.folder,
+                    &ServerView { is_writer, ..*view },
+                )?)
+            });
+            // The folder may only look empty, because its share is not mounted.
+            written.inspect_err(|_| self.skipped = if selected.end == 0 { 0 } else { self.skipped })?;
         }
-        self.context.is_writer.store(is_writer && self.stuck.is_none(), Ordering::Relaxed);
-        let has_caught_up = end >= self.checkpoint.applied;
+        self.publish(selected.folder, view);
+        let is_active = is_writer && selected.is_writable && self.stuck.is_none();
+        self.context.is_writer.store(is_active, Ordering::Relaxed);
+        let has_caught_up = self.end >= self.checkpoint.applied;
         if has_caught_up {
-            self.context.stats.archived(self.checkpoint.wall_ms, end);
+            self.context.stats.archived(self.checkpoint.wall_ms, self.end);
             self.checkpoint = Checkpoint { at: now, wall_ms: read_ms, applied };
         }
-        if end >= applied {
-            self.context.stats.archived(read_ms, end);
+        if self.end >= applied {
+            self.context.stats.archived(read_ms, self.end);
         }
         Ok(has_caught_up)
     }
 
-    /// Lists files written by other servers, and returns the index of the last entry in the store.
-    fn poll_store(&mut self, store: &Store, applied: u64) -> Result<u64, StoreError> {
-        let cluster_id = self.folder;
-        let Some(known) = self.end else {
-            let contents = store.contents(cluster_id)?;
-            self.last_name = contents.log.last().map(SavedLog::name).unwrap_or_default();
-            self.unverified = contents.log.iter().copied().max_by_key(|file| file.last);
-            let is_new = contents.snapshots.is_empty() && contents.log.is_empty();
+    /// Compares the files of other servers with this server's log, and updates the folder and its end.
+    fn select(&mut self, store: &Store, view: &ServerView) -> Result<Option<Selected>, StoreError> {
+        let mut log = ServerLog::new(&mut self.cursor, &*self.context.server.status);
+        let selected = self.selector.poll(store, &mut log, view)?;
+        let folder = selected.map(|selected| selected.folder);
+        if folder != self.folder {
+            self.context.is_writer.store(false, Ordering::Relaxed);
+            *self.context.verified.lock() = None;
+            let contents = folder.map(|folder| store.contents(folder)).transpose()?;
             // If there is no snapshot at all, the first one is about to be made.
-            self.has_found_gap = !contents.snapshots.is_empty() && !contents.is_whole();
-            // The first snapshot is taken after archiving starts, so there is no gap between them.
-            let end = if is_new { applied } else { contents.end() };
-            self.end = Some(end);
-            return Ok(end);
-        };
-        let files = store.log_after(cluster_id, &self.last_name)?;
-        if let Some(last) = files.last() {
-            self.last_name = last.name();
-        }
-        let end = files.iter().map(|file| file.last).max().unwrap_or(0).max(known);
-        if end > known {
-            // Another server is writing.
-            self.cursor.close();
+            self.has_found_gap =
+                contents.is_some_and(|found| !found.snapshots.is_empty() && !found.is_whole());
+            (self.folder, self.end, self.skipped) = (folder, 0, 0);
             (self.newest, self.stuck, self.has_taken_over) = (None, None, false);
-            self.end = Some(end);
         }
-        Ok(end)
+        let Some(selected) = selected else { return Ok(None) };
+        self.waiting = None;
+        self.context.stats.selected(selected.folder, &self.selector.rivals(selected.folder));
+        self.skipped = if selected.end >= self.skipped { 0 } else { self.skipped };
+        let end = selected.end.max(self.skipped);
+        if std::mem::replace(&mut self.end, end) != end {
+            // Another server is writing.
+            (self.newest, self.stuck, self.has_taken_over) = (None, None, false);
+        }
+        Ok(Some(selected))
     }
 
-    /// Returns whether the store matches this server's log, as far as that can be checked. It does not match if the
-    /// servers were started from an old copy of their data.
-    fn has_same_history(&mut self, store: &Store, now: Instant) -> Result<bool, ArchiveError> {
-        let Some(file) = self.unverified else {
-            return Ok(!self.context.has_other_history.load(Ordering::Relaxed));
-        };
-        let status = self.context.server.status.core();
-        if ArchiveCursor::limit(&status) < file.last {
-            // A server that has just started receives the last entries from its peers.
-            let since = *self.behind.get_or_insert(now);
-            return Ok(now.duration_since(since) < self.takeover_delay() * PEER_WAIT_FACTOR);
+    /// Polls more often for a while. Fails if the wait outlasts the timeouts of the selection, while entries are being added.
+    fn wait_for_folder(&mut self, view: &ServerView) -> Result<bool, ArchiveError> {
+        let delay = takeover_delay(&self.context);
+        if self.waiting.is_none() {
+            self.checkpoint = Checkpoint { at: view.now, wall_ms: 0, applied: view.applied };
         }
-        let archived = match store.read_log(&file) {
-            // A file that is corrupt, or was replaced by a longer one, proves nothing.
-            Err(StoreError::Log { .. } | StoreError::Place(PlaceError::Missing(_))) => None,
-            entries => entries?.pop(),
-        };
-        self.unverified = None;
-        Ok(!archived.is_some_and(|archived| self.cursor.contradicts(&archived, &status)))
+        let waited = view.now - *self.waiting.get_or_insert(view.now);
+        if waited < delay {
+            self.next_iteration = self.next_iteration.min(view.now + SELECTION_INTERVAL);
+        }
+        let is_failure = waited > 3 * PEER_WAIT_FACTOR * delay && view.applied > self.checkpoint.applied;
+        if is_failure { Err(ArchiveError::Unverified) } else { Ok(false) }
     }
 
-    /// Archives the entries after `end`, and returns the new end.
-    fn append_from(
-        &mut self,
-        store: &Store,
-        mut end: u64,
-        applied: u64,
-        read_ms: i64,
-    ) -> Result<u64, ArchiveError> {
-        while end < applied {
+    /// Archives the entries after the end of the folder.
+    fn append(&mut self, store: &Store, folder: u64, view: &ServerView) -> Result<(), ArchiveError> {
+        if self.end == 0 {
+            // The first snapshot is taken after archiving starts, so there is no gap between them.
+            self.skip()?;
+        }
+        while self.end < view.applied {
             let status = self.context.server.status.core();
-            let entries = match self.cursor.read_after(end, &status, self.context.buffer_bytes) {
+            let entries = match self.cursor.read_after(self.end, &status, self.context.buffer_bytes) {
                 Err(LogReadError::Gone { .. }) => {
                     self.newest = None;
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
-                    if !self.context.is_alone() && stuck < self.takeover_delay() * PEER_WAIT_FACTOR {
+                    if !self.context.is_alone() && stuck < takeover_delay(&self.context) * PEER_WAIT_FACTOR {
+                        break;
+                    }
+                    let after = self.end;
+                    self.skip()?;
+                    if self.end == after {
                         break;
                     }
                     self.stuck = None;
-                    self.report_gap(end);
-                    end = applied;
-                    break;
+                    self.report_gap(after);
+                    continue;
                 }
                 entries => entries?,
             };
-            if entries.is_empty() {
+            if entries.is_empty() || !self.write(store, folder, entries, view.wall_ms)? {
                 break;
             }
-            end = self.write(store, entries, read_ms)?;
-            self.end = Some(end);
+            self.publish(folder, view);
         }
-        self.end = Some(end);
-        Ok(end)
+        Ok(())
     }
 
-    /// Writes a file with these entries, merged with the newest file if that is small.
-    fn write(&mut self, store: &Store, entries: Vec<Entry>, read_ms: i64) -> Result<u64, StoreError> {
+    /// Continues with the newest entries of this server's log.
+    fn skip(&mut self) -> Result<(), LogReadError> {
+        let mut log = ServerLog::new(&mut self.cursor, &*self.context.server.status);
+        let durable = log.durable();
+        self.skipped = self.end.max(first_to_archive(&mut log, durable)? - 1);
+        self.end = self.skipped;
+        Ok(())
+    }
+
+    /// Writes a file with these entries, merged with the newest file if that is small. Returns `false` if another server was faster.
+    fn write(
+        &mut self,
+        store: &Store,
+        folder: u64,
+        entries: Vec<Entry>,
+        read_ms: u64,
+    ) -> Result<bool, StoreError> {
         let newest = self.newest.take().filter(|newest| newest.begun.elapsed() < SHORT_FOR);
         let (replaced, begun, mut all) = match newest {
             Some(ShortFile { file, begun, entries }) => (Some(file), begun, entries),
             None => (None, Instant::now(), Vec::new()),
         };
         all.extend(entries);
-        let log = ArchivedLog {
-            identity: Identity { cluster_id: self.folder, ..self.context.identity },
-            entries: all,
-        };
+        let log =
+            ArchivedLog { identity: Identity { cluster_id: folder, ..self.context.identity }, entries: all };
         let bytes = log.encode();
         let (first, last) = (log.entries[0].index, log.entries[log.entries.len() - 1].index);
-        let cluster_id = self.folder;
-        let file = SavedLog { cluster_id, first, last, read_ms: read_ms as u64, bytes: bytes.len() as u64 };
+        // Rounded to seconds, as in the file name.
+        let read_ms = read_ms / 1_000 * 1_000;
+        let file = SavedLog { cluster_id: folder, first, last, read_ms, bytes: bytes.len() as u64 };
         self.context.check_free_space(file.bytes)?;
-        store.write(&file.name(), &mut &*bytes)?;
-        self.last_name = self.last_name.clone().max(file.name());
+        if !self.selector.write_log(store, file, &bytes)? {
+            return Ok(false);
+        }
+        self.end = last;
         if let Some(replaced) = replaced
             && let Err(error) = store.remove(&replaced.name())
         {
@@ -286,11 +338,28 @@ impl LogArchiver {
         }
         let size: usize = log.entries.iter().map(|entry| entry.data.len() + size_of::<Entry>()).sum();
         self.newest = (size < SHORT_BYTES).then_some(ShortFile { file, begun, entries: log.entries });
-        Ok(last)
+        Ok(true)
     }
 
-    fn takeover_delay(&self) -> Duration {
-        (self.context.config.log_interval * TAKEOVER_DELAY.0).max(TAKEOVER_DELAY.1)
+    /// Lets the other thread add snapshots and remove files up to the end.
+    fn publish(&self, folder: u64, view: &ServerView) {
+        let keep = self.selector.keep(folder, view.wall_ms);
+        *self.context.verified.lock() = Some(Verified { folder, end: self.end, keep });
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.context.awaited.load(Ordering::Relaxed) > self.end
+    }
+
+    fn save_position(&mut self) {
+        let position = self.selector.position();
+        if position != self.saved {
+            match position.write(&self.context.data_dir) {
+                Ok(()) => self.saved = position,
+                // The next poll retries, and a full disk is reported elsewhere.
+                Err(error) => tracing::debug!(%error, "failed to save the position of the backups"),
+            }
+        }
     }
 
     fn report_gap(&self, after: u64) {
@@ -301,4 +370,8 @@ impl LogArchiver {
         );
         self.context.request_snapshot();
     }
+}
+
+fn takeover_delay(context: &BackupContext) -> Duration {
+    (context.config.log_interval * TAKEOVER_DELAY.0).max(TAKEOVER_DELAY.1)
 }

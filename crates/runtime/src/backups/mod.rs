@@ -7,14 +7,16 @@
 //! ```
 //!
 //! Every server with `ostler.backup.to` runs both threads, but only one server writes ([`role`]). The others poll the
-//! store to check its progress. File names hold all state, so a server can take over where the store ends, using its
-//! own log, which reaches back to its second newest snapshot. `docs/reference/log-and-snapshot.md` describes the store.
+//! store to check its progress. A server can take over where the store ends, using its own log, which reaches back to its
+//! second newest snapshot. The first thread selects the folder, and the second acts only on what the first has verified.
+//! `docs/reference/log-and-snapshot.md` describes the store.
 //!
 //! Neither thread holds a lock while it waits for the store, so a slow store delays backups and nothing else.
 
 mod check;
 mod context;
 mod log_archiver;
+mod own_log;
 mod role;
 mod stats;
 mod uploader;

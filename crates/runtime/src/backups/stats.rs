@@ -32,6 +32,8 @@ pub struct BackupStats {
     failures: AtomicU64,
     snapshot_failure: Mutex<Option<OngoingFailure>>,
     log_failure: Mutex<Option<OngoingFailure>>,
+    /// Cause and remedy, while the store has folders of other copies of this cluster.
+    shared_store: Mutex<Option<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +68,7 @@ impl BackupStats {
             failures: AtomicU64::new(0),
             snapshot_failure: Mutex::new(None),
             log_failure: Mutex::new(None),
+            shared_store: Mutex::new(None),
         }
     }
 
@@ -85,6 +88,29 @@ impl BackupStats {
     pub(super) fn archived(&self, before_ms: i64, index: u64) {
         self.archived_ms.fetch_max(before_ms, Ordering::Relaxed);
         self.archived_index.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Records this server's folder, and those of other copies of its cluster.
+    pub(super) fn selected(&self, folder: u64, rivals: &[u64]) {
+        let rivals: Vec<String> = rivals.iter().map(|rival| format!("{rival:016x}")).collect();
+        let text = (!rivals.is_empty()).then(|| {
+            format!(
+                "another copy of this cluster has used the backup store: this one backs up to the folder {folder:016x}, and a \
+                 restore needs --cluster to tell it from {}; give the copy another ostler.backup.to, and move its folder out of \
+                 the store. `ostler snapshot list` shows the host that last wrote to each folder",
+                rivals.join(", ")
+            )
+        });
+        let mut known = self.shared_store.lock();
+        if let Some(text) = text.as_ref().filter(|_| *known != text) {
+            tracing::warn!("{text}");
+        }
+        *known = text;
+    }
+
+    /// Returns cause and remedy, separated by a semicolon, if another copy of this cluster has a folder in the store.
+    pub fn shared_store(&self) -> Option<String> {
+        self.shared_store.lock().clone()
     }
 
     pub(super) fn snapshot_failed(&self, text: &str) {

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::check::{self, CheckLevel};
-use super::context::BackupContext;
+use super::context::{BackupContext, Verified};
 use super::role::WriterRole;
 use crate::messages::{DownloadEvent, SnapshotRequester};
 
@@ -31,11 +31,15 @@ const MIN_PAUSE: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
 /// A standby server takes over an overdue snapshot after half an interval, but no sooner than this.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(600);
+/// Time for the archived log to reach a new snapshot. It exceeds the wait for peers before a gap.
+const LOG_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time for the comparison of files that other servers have just added.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct SnapshotUploader {
     context: Arc<BackupContext>,
-    /// See [`BackupContext::folder`].
+    /// See [`BackupContext::folder`]. 0 before the first one is known.
     folder: u64,
     store: Option<Store>,
     started_ms: i64,
@@ -69,7 +73,9 @@ enum BackupError {
     /// The uploaded copy failed verification.
     #[error("the uploaded snapshot failed verification and was removed: {0}")]
     Corrupt(DataError),
-    #[error("the server is stopping")]
+    #[error("the archived log has not reached entry {0}, or could not be compared with this server's log")]
+    LogBehind(u64),
+    #[error("the server is stopping, or has left its folder")]
     Stopped,
 }
 
@@ -83,7 +89,7 @@ impl SnapshotUploader {
     pub(super) fn new(context: Arc<BackupContext>) -> SnapshotUploader {
         let pace = BandwidthLimit::new(context.server.config.snapshot_bytes_per_second);
         SnapshotUploader {
-            folder: context.folder(),
+            folder: 0,
             context,
             store: None,
             started_ms: clock::wall_ms(),
@@ -99,8 +105,9 @@ impl SnapshotUploader {
 
     /// Makes a backup if one is due. Call about once a second.
     pub(super) fn tick(&mut self, stopped: &Receiver<()>, now: Instant) {
-        if self.folder != self.context.folder() {
-            *self = SnapshotUploader::new(self.context.clone());
+        let Some(folder) = self.context.folder() else { return };
+        if self.folder != folder {
+            *self = SnapshotUploader { folder, ..SnapshotUploader::new(self.context.clone()) };
         }
         let is_writer = self.context.is_writer.load(Ordering::Relaxed);
         let is_triggered = is_writer && (!self.was_writer || self.context.is_snapshot_requested());
@@ -108,8 +115,7 @@ impl SnapshotUploader {
         if is_early(self.not_before) || is_early(self.poll_at) && !is_triggered {
             return;
         }
-        // A server serves only after its relocation.
-        if self.context.role() == WriterRole::Inactive || self.folder != self.context.folder() {
+        if self.context.role() == WriterRole::Inactive {
             return;
         }
         self.was_writer = is_writer;
@@ -126,9 +132,6 @@ impl SnapshotUploader {
 
     /// Returns whether backups are known to work. A successful listing alone does not show that.
     fn back_up(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<bool, BackupError> {
-        if self.context.has_other_history.load(Ordering::Relaxed) {
-            return Err(StoreError::OtherHistory.into());
-        }
         let store = match &self.store {
             Some(store) => store.clone(),
             None => self.store.insert(self.context.open()?).clone(),
@@ -142,7 +145,7 @@ impl SnapshotUploader {
         }
         if !self.is_due(is_writer, newest) {
             if self.must_prune {
-                self.prune(&store)?;
+                self.prune(&store, stopped)?;
                 self.must_prune = false;
             }
             // Another server may have made the snapshot that failed here.
@@ -150,7 +153,9 @@ impl SnapshotUploader {
         }
         self.due_since_ms.get_or_insert(now_ms);
         // Prune first, in case the store is full. If pruning fails, the upload may still fit.
-        let _ = self.prune(&store);
+        if let Err(error @ BackupError::Stopped) = self.prune(&store, stopped) {
+            return Err(error);
+        }
         self.context.check_free_space(newest.map_or(0, |newest| newest.bytes))?;
         self.context.begin_snapshot();
         let saved = self.save(&store, stopped);
@@ -166,7 +171,7 @@ impl SnapshotUploader {
         self.not_before = Some(Instant::now() + pause.min(self.context.config.interval));
         saved?;
         (self.failed, self.due_since_ms, self.must_prune) = (0, None, true);
-        self.prune(&store)?;
+        self.prune(&store, stopped)?;
         self.must_prune = false;
         Ok(true)
     }
@@ -187,6 +192,8 @@ impl SnapshotUploader {
         let started = Instant::now();
         let file = self.snapshot(stopped)?;
         let SnapshotInfo { meta, file_bytes, digest, .. } = file.info().clone();
+        // Only the log shows which history a snapshot belongs to.
+        self.await_log(meta.index, LOG_TIMEOUT, stopped)?;
         let saved = SavedSnapshot {
             cluster_id: self.folder,
             index: meta.index,
@@ -248,13 +255,37 @@ impl SnapshotUploader {
         self.context.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
     }
 
-    /// Removes expired backups.
-    fn prune(&self, store: &Store) -> Result<(), BackupError> {
+    /// Waits until the folder is known to have this server's history up to `index`.
+    fn await_log(
+        &self,
+        index: u64,
+        timeout: Duration,
+        stopped: &Receiver<()>,
+    ) -> Result<Verified, BackupError> {
+        let started = Instant::now();
+        let wait = || loop {
+            let verified = *self.context.verified.lock();
+            match verified.filter(|verified| verified.folder == self.folder) {
+                None => return Err(BackupError::Stopped),
+                Some(verified) if verified.end >= index => return Ok(verified),
+                Some(_) if started.elapsed() >= timeout => return Err(BackupError::LogBehind(index)),
+                Some(_) => pause(stopped, POLL)?,
+            }
+        };
+        self.context.awaited.store(index, Ordering::Relaxed);
+        let result = wait();
+        self.context.awaited.store(0, Ordering::Relaxed);
+        result
+    }
+
+    /// Removes expired backups, unless the folder has files of another history.
+    fn prune(&self, store: &Store, stopped: &Receiver<()>) -> Result<(), BackupError> {
         let contents = store.contents(self.folder)?;
+        let Verified { keep, .. } = self.await_log(contents.end(), COMPARISON_TIMEOUT, stopped)?;
         if !contents.is_whole() {
             self.context.request_snapshot();
         }
-        let (keep, interval) = (self.context.config.keep, self.context.config.interval);
+        let interval = self.context.config.interval;
         let expired = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
         expired.iter().try_for_each(|name| store.remove(name))?;
         store.remove_incomplete(self.folder);

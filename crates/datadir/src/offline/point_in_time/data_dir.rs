@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ostler_backup::BackupPosition;
 use ostler_replication::LogEntry;
 use ostler_storage::{
     Identity, LogReadError, LogReader, RealDisk, SUBDIRECTORY, SnapshotInfo, SnapshotReader, SnapshotStore,
@@ -72,6 +73,12 @@ impl Start {
 }
 
 impl LocalFiles {
+    /// Returns the folder of this server's backups, given the id of its deployment.
+    pub fn backup_folder(&self, deployment: u64) -> u64 {
+        BackupPosition::read(&self.data_dir.join(SUBDIRECTORY), self.identity.cluster_id)
+            .folder(self.identity.backup_id(deployment))
+    }
+
     /// Newest first. Corrupt snapshots are left out.
     pub(super) fn starts(&self) -> Result<Vec<Start>, PastError> {
         let store = SnapshotStore::for_reading(Arc::new(RealDisk), &self.data_dir.join(SUBDIRECTORY));

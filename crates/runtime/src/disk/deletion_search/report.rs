@@ -128,7 +128,8 @@ impl Shared {
         };
         match (restore, &self.backup) {
             (Restore::Backup(zxid) | Restore::BackupSoon(zxid), Some(backup)) => {
-                let cluster = files.identity.backup_id(self.state.read().membership().deployment.id);
+                let deployment = self.state.read().membership().deployment.id;
+                let cluster = files.backup_folder(deployment);
                 let from = quoted(&store(&backup.to));
                 let when = if matches!(restore, Restore::Backup(_)) {
                     ""

@@ -170,7 +170,8 @@ pub fn find(
     {
         return Some(search.answer);
     }
-    let folder = files.identity.backup_id(live.read().membership().deployment.id);
+    let deployment = live.read().membership().deployment.id;
+    let folder = files.backup_folder(deployment);
     match backup.map(|backup| Archive::of_cluster(backup, folder)).transpose() {
         Ok(archive) => search.archive = archive,
         Err(error) => search.gap(format!("The backups cannot be read: {error}.")),

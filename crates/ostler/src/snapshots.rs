@@ -63,7 +63,7 @@ pub(crate) struct PointInTimeArgs {
     /// Use the state after this transaction (hexadecimal zxid)
     #[arg(long, value_name = "ZXID", conflicts_with = "at", value_parser = past::hexadecimal)]
     zxid: Option<u64>,
-    /// Cluster id, if the store has backups of several clusters for that time
+    /// Cluster id from `snapshot list`. Needed if the store has several clusters, unless one has replaced the others
     #[arg(long, value_name = "ID", value_parser = past::hexadecimal)]
     cluster: Option<u64>,
 }

@@ -70,6 +70,7 @@ mod service_manager;
 mod session_proxy;
 mod session_records;
 mod session_search;
+mod shared_store;
 mod shell;
 mod silent_clients;
 mod single_line;

@@ -31,6 +31,8 @@ pub enum Behaviour {
     NoDeletes,
     /// Requires a checksum of uploads. Otherwise the mock rejects one, as some services do.
     ObjectLock,
+    /// Rejects uploads with `If-None-Match`.
+    NoConditions,
 }
 
 #[derive(Default)]
@@ -150,6 +152,7 @@ impl S3 {
         let upload = query.get("uploadId");
         let is_locked = state.behaviour == Behaviour::ObjectLock;
         let has_checksum = headers.keys().any(|name| name.starts_with("x-amz-checksum-"));
+        let is_conditional = headers.contains_key("if-none-match");
         match (&**method, upload) {
             _ if has_checksum && !is_locked => {
                 (400, vec![], b"<Error><Code>InvalidArgument</Code></Error>".to_vec())
@@ -158,6 +161,12 @@ impl S3 {
                 let told = "<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR x-amz-checksum- HTTP header is \
                             required for Put Object requests with Object Lock parameters</Message></Error>";
                 (400, vec![], told.into())
+            }
+            ("PUT", None) if is_conditional && state.behaviour == Behaviour::NoConditions => {
+                (400, vec![], b"<Error><Code>NotImplemented</Code></Error>".to_vec())
+            }
+            ("PUT", None) if is_conditional && state.objects.contains_key(key) => {
+                (412, vec![], b"<Error><Code>PreconditionFailed</Code></Error>".to_vec())
             }
             ("GET", _) if key.is_empty() => (200, vec![], state.list(query).into_bytes()),
             ("GET", _) => match state.objects.get(key) {

@@ -56,7 +56,7 @@ impl Archive {
                 replay_to(state, self.entries(saved.index + 1), zxid, excerpt, progress)
             },
         )?;
-        Ok(self.describe(saved, state))
+        self.describe(saved, state)
     }
 
     /// Returns the newest usable snapshot at or before `zxid`. Falls back to an older one if it is corrupt.

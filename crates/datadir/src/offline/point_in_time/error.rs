@@ -34,7 +34,11 @@ pub enum PastError {
     SingleSnapshot(String),
     #[error("{} is in the future. Omit the time to use the newest state", Utc(*.at_ms))]
     Future { at_ms: i64 },
-    #[error("the store has clusters that overlap in time: choose one with --cluster{}", Lines(.0))]
+    #[error(
+        "the store has backups of several clusters, and none is known to have replaced the others:{}\nChoose one with \
+         --cluster ID, or move the folders that you no longer need out of the store",
+        Lines(.0)
+    )]
     SeveralClusters(Vec<Range>),
     #[error("the store has no state after transaction {zxid}{}", Nearest(*.nearest))]
     NoTransaction { zxid: Zxid, nearest: Option<Zxid> },

@@ -89,7 +89,7 @@ pub fn znode_path(text: &str) -> Result<String, String> {
 pub struct PastOptions {
     /// A directory, `s3://bucket/prefix`, or a single snapshot file, which holds only one state.
     pub store: String,
-    /// Needed only if several clusters overlap in time.
+    /// Needed if the store has several clusters, unless one has replaced the others.
     pub cluster: Option<u64>,
     pub moment: Moment,
 }
@@ -211,7 +211,7 @@ impl Archive {
         let (mut all, mut ranges) = (Vec::new(), Vec::new());
         for cluster_id in store.clusters()? {
             let contents = store.contents(cluster_id)?;
-            ranges.extend(Range::of(cluster_id, &contents));
+            ranges.extend(Range::of(&contents, store.heartbeat(cluster_id)?));
             all.push(contents);
         }
         let chosen = choose::cluster(&ranges, options.cluster, at_ms)?;
@@ -278,7 +278,7 @@ impl Archive {
     }
 
     fn range(&self) -> Option<Range> {
-        Range::of(self.contents.cluster_id, &self.contents)
+        Range::of(&self.contents, None)
     }
 
     /// Returns the index of the last entry not later than `at_ms`, or `after` if no later entry qualifies.
@@ -289,9 +289,15 @@ impl Archive {
         };
         let near = self.contents.log.iter().filter(is_before).map(|file| file.first).max();
         for first in near.into_iter().chain([after + 1]) {
-            let times = self.entries(first).map(|entry| {
-                let entry = entry?;
-                Ok::<_, PastError>((entry.index.0, time_of(&entry)?))
+            let mut has_passed = false;
+            let times = self.entries(first).map_while(|entry| match entry {
+                // The search goes on after that time only in case a clock was set back.
+                Err(PastError::Store(StoreError::Contradiction { .. })) if has_passed => None,
+                entry => Some(entry.and_then(|entry| {
+                    let time_ms = time_of(&entry)?;
+                    has_passed |= time_ms >= Some(at_ms);
+                    Ok((entry.index.0, time_ms))
+                })),
             });
             if let Some(last) = choose::last_not_later(times, at_ms)? {
                 return Ok(last);
@@ -333,12 +339,13 @@ impl Archive {
             |excerpt, progress| self.restore(saved, excerpt, progress),
             replay,
         )?;
-        Ok(self.describe(saved, state))
+        self.describe(saved, state)
     }
 
-    fn describe(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
+    fn describe(&self, saved: &SavedSnapshot, state: SharedState) -> Result<Past, PastError> {
         let state = Arc::into_inner(state).expect("the state has no other owner").into_inner();
         let index = state.applied_index().0;
+        self.store.check_agreement(&self.contents, index)?;
         // Informational only, so errors are ignored.
         let next_ms =
             self.entries(index + 1).map_while(Result::ok).find_map(|entry| time_of(&entry).ok().flatten());
@@ -353,7 +360,7 @@ impl Archive {
             unknown_until_ms: next_ms.map_or(later, |_| None),
             ..PastReport::of(&state)
         };
-        Past { state, told }
+        Ok(Past { state, told })
     }
 }
 

@@ -208,6 +208,26 @@ fn gaps_in_the_store_are_reported_and_worked_around() {
 }
 
 #[test]
+fn a_restore_stops_at_files_that_contradict_each_other() {
+    let store = tempfile::tempdir().unwrap();
+    let store = store.path();
+    put_snapshot(store, 1, None);
+    put_log(store, 1, 5);
+    let mut of_copy = log();
+    of_copy[3] = entry(4, &[create(3, "/copy")]);
+    put_log_of(&of_copy, store, 3, 4);
+    for has_later_snapshot in [false, true] {
+        for moment in [Moment::Newest, Moment::At(time(4)), Moment::At(time(9)), Moment::After(zxid(6))] {
+            let error = read(store, moment).err().unwrap().to_string();
+            assert!(error.contains("differ from log entry 4 on"), "{has_later_snapshot} {moment:?}: {error}");
+        }
+        assert_eq!(there(store, Moment::At(time(3) - 1)), "/a");
+        assert_eq!(there(store, Moment::After(zxid(3))), "/a /a/b");
+        put_snapshot(store, 5, None);
+    }
+}
+
+#[test]
 fn times_without_a_state_are_refused() {
     let store = tempfile::tempdir().unwrap();
     assert!(matches!(read(store.path(), Moment::Newest), Err(PastError::Empty)));

@@ -119,6 +119,7 @@ pub const CASES: &[(&str, &str)] = &[
         "disk-left-behind",
         "with reconfig; with read-only; form 1,2,3; settle; move-leader 1; move 3; partition 2,3 for 10s; reboot 2",
     ),
+    ("restore-beside-a-clone", "form 1,2,3; clone 2; backup; restore 2"),
     ("standalone-clone-shares-store", "with store; form 1; image 1; start 6; await-service 1,6"),
     (
         "upgrade-relocated",

@@ -186,7 +186,7 @@ impl Dialer {
                 return Attempt::Failed;
             }
         };
-        self.shared.locate(&connection.hello.from);
+        self.shared.locate(&connection.hello.from, connection.name.as_ref());
         self.shared.learn_name_default(&connection.hello, is_trusted);
         let uninitialized = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if uninitialized || connection.hello.from.cluster_id.is_none() {
@@ -240,15 +240,14 @@ impl Dialer {
         }
         let number = link.queue.number;
         self.shared.emit(PeerEvent::Up { hello, version, standing: standing.clone(), link: number });
-        let mut found_at = self.target.borrow().clone();
         let end = tokio::select! {
             end = self.send(&link.queue, stream, macs, (&mut linked, &name), &standing) => Some(end),
             () = self.wait_for_shared_secret(), if is_provisional => None,
-            () = self.wait_until_moved(&mut found_at) => Some(LinkEnd::Moved),
+            () = self.wait_until_moved() => Some(LinkEnd::Moved),
             () = self.wait_for_listed_process(&name) => Some(LinkEnd::Moved),
         };
         drop(link);
-        let has_moved = matches!(end, Some(LinkEnd::Moved)) || self.target.borrow().lacks_host_of(&found_at);
+        let has_moved = matches!(end, Some(LinkEnd::Moved));
         if has_moved {
             self.shared.forget_location(server_id);
         }
@@ -294,6 +293,10 @@ impl Dialer {
                 return LinkEnd::NotResumed;
             }
             let Ok(confirmed) = next.confirm().await else { return LinkEnd::NotResumed };
+            self.shared.locate(&next.hello.from, next.name.as_ref());
+            if !self.shared.is_admitted(&next.hello.from) {
+                return LinkEnd::Moved;
+            }
             if next.route != peer.route {
                 self.log_success(next.route);
             }
@@ -335,9 +338,8 @@ impl Dialer {
         }
     }
 
-    /// Waits until the server's addresses no longer lead to the linked process, in whose place a copy may run. Keeps `found_at` at the last
-    /// addresses that did. A change of the addresses wakes the dialer, and so does a process that connects as this server.
-    async fn wait_until_moved(&self, found_at: &mut PeerTarget) {
+    /// Waits until the server's name leads to another process than the linked one. A process that connects as this server wakes the dialer.
+    async fn wait_until_moved(&self) {
         loop {
             self.wake_dialer.notified().await;
             let linked = self.shared.links.linked.lock().get(&self.server_id).copied();
@@ -347,15 +349,13 @@ impl Dialer {
                 let found = self.shared.resolver.resolve(name).await;
                 addresses.extend(found.into_iter().flat_map(|found| found.addresses));
             }
-            if addresses.iter().all(|address| address.ip() != linked.address.ip()) {
-                match connect_to_any(&self.shared, &target, None, Purpose::Link).await {
-                    Ok(connection) if connection.hello.from.incarnation == linked.incarnation => {}
-                    // A wrong answer of DNS, or a mistyped name, must not end all links.
-                    Err(_) if addresses.is_empty() || !target.lacks_host_of(found_at) => continue,
-                    Ok(_) | Err(_) => return,
-                }
+            // A wrong answer of DNS must not end all links.
+            if addresses.iter().all(|address| address.ip() != linked.address.ip())
+                && let Ok(found) = connect_to_any(&self.shared, &target, None, Purpose::Link).await
+                && found.hello.from.incarnation != linked.incarnation
+            {
+                return;
             }
-            *found_at = target;
         }
     }
 

@@ -19,7 +19,6 @@ use crate::hello::Myself;
 use crate::listeners::Listeners;
 use crate::membership::PeerTarget;
 use crate::offering;
-use crate::offers::Route;
 use crate::request::{self, Request};
 use crate::shared::{Answering, Shared};
 use crate::snapshot_transfer::{self, Fetch};
@@ -69,6 +68,7 @@ pub async fn run(
                 }
                 if changed {
                     shared.connected.borrow_mut().close_all();
+                    shared.located.borrow_mut().clear();
                     dialers.restart();
                 }
             }
@@ -114,42 +114,38 @@ impl Dialers {
     fn set(&mut self, targets: Vec<PeerTarget>) {
         let me = self.shared.myself.borrow().server_id;
         let mut before = std::mem::take(&mut self.running);
+        self.shared
+            .targets
+            .replace(targets.iter().map(|target| (target.server_id, target.clone())).collect());
         for target in targets.into_iter().filter(|target| target.server_id != me) {
             match before.remove(&target.server_id) {
-                Some(dialing) if self.has_left_host(&dialing.target.borrow(), &target) => {
-                    dialing.task.abort();
-                    self.forget(target.server_id);
-                    self.shared.forget_location(target.server_id);
+                Some(dialing) if *dialing.target.borrow() == target || self.is_linked_at(&target) => {
+                    dialing.target.replace(target.clone());
+                    self.running.insert(target.server_id, dialing);
+                }
+                dialing => {
+                    dialing.inspect(|dialing| self.stop(target.server_id, dialing));
                     self.dial(target);
                 }
-                // Keep the existing link: it still works, and all servers may change address at once.
-                Some(dialing) => {
-                    let server_id = target.server_id;
-                    if dialing.target.replace(target) != *dialing.target.borrow() {
-                        self.shared.wake_dialer(server_id);
-                    }
-                    self.running.insert(server_id, dialing);
-                }
-                None => self.dial(target),
             }
         }
-        for (server_id, dialing) in before {
-            dialing.task.abort();
-            self.forget(server_id);
-        }
+        before.iter().for_each(|(&server_id, dialing)| self.stop(server_id, dialing));
     }
 
-    /// Whether a server was last found at a host that may no longer be its own. The dialer checks a link that it has dialed.
-    fn has_left_host(&self, before: &PeerTarget, now: &PeerTarget) -> bool {
-        let linked = self.shared.links.linked.lock();
-        now.lacks_host_of(before)
-            && linked.get(&now.server_id).is_none_or(|link| link.route == Route::Offered)
+    /// Whether the link to a server has dialed one of these addresses.
+    fn is_linked_at(&self, target: &PeerTarget) -> bool {
+        let located = self.shared.located.borrow();
+        let address = located.get(&target.server_id).and_then(|found| found.address.as_ref());
+        address.is_some_and(|it| target.has(it))
+            && self.shared.links.linked.lock().contains_key(&target.server_id)
     }
 
-    fn forget(&self, server_id: ServerId) {
+    /// Ends the links with a server in both directions.
+    fn stop(&self, server_id: ServerId, dialing: &Dialing) {
+        dialing.task.abort();
+        self.shared.forget_location(server_id);
         self.shared.dialer_wakers.borrow_mut().remove(&server_id);
         self.shared.offers.forget(server_id);
-        self.shared.located.borrow_mut().remove(&server_id);
         self.shared.links.set_one_way(server_id, false);
     }
 

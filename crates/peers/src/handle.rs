@@ -121,8 +121,8 @@ impl Peers {
         &self.addresses
     }
 
-    /// Sets the servers to dial, ignoring an entry for this server. Existing links to listed servers stay open, unless their
-    /// host is no longer listed; a changed port applies from the next attempt.
+    /// Sets the servers to dial, ignoring an entry for this server. The links with a server end unless the address that was dialed is still
+    /// among its addresses.
     pub fn set_targets(&self, targets: Vec<PeerTarget>) {
         self.command(Command::Targets(targets));
     }

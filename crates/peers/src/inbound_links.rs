@@ -104,7 +104,10 @@ impl InboundLinks {
 
     /// Closes the link of the server of `peer` if it comes from another process.
     pub(crate) fn close_other_process(&mut self, peer: &Myself) {
-        if self.by_server.get(&peer.server_id).is_some_and(|link| link.incarnation != peer.incarnation) {
+        let is_other = |link: &InboundLink| {
+            (link.node_id, link.incarnation) != (peer.node_id, peer.incarnation) || peer.cluster_id.is_none()
+        };
+        if self.by_server.get(&peer.server_id).is_some_and(is_other) {
             self.keep(|server| server != peer.server_id);
         }
     }

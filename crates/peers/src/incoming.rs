@@ -359,9 +359,16 @@ async fn receive_frames(
     socket::tune_resumable(&reader.stream);
     let inbox = shared.connected.borrow_mut().inbox(&hello.from, is_proven, 2 * shared.settings.queue_bytes);
     let task = spawn_local({
-        let (shared, inbox) = (Rc::clone(&shared), Rc::clone(&inbox));
+        let (shared, inbox, peer) = (Rc::clone(&shared), Rc::clone(&inbox), hello.from.clone());
         async move {
-            let Err(error) = reader.run(&inbox, |event| shared.emit(event)).await;
+            let deliver = |event| {
+                assert!(
+                    shared.is_admitted(&peer),
+                    "invariant 4e: only the process at a server's address is read"
+                );
+                shared.emit(event);
+            };
+            let Err(error) = reader.run(&inbox, deliver).await;
             match error {
                 ReadError::Bad(_) | ReadError::Link(BadLinkFrame::Unexpected { .. }) => {
                     if shared.should_log(Subject::From(server_id), &error.to_string()) {

@@ -1,7 +1,8 @@
 //! Ties each server to the process that was found at its address (decision 28).
 //!
 //! A copy of a server can dial in its name and prove its secret, but does not answer at its address. Both ends need an answer to
-//! find each other, so a connection is not refused for this. It stays unread instead.
+//! find each other, so a connection is not refused for this. It stays unread instead. Each end applies this rule, so two servers exchange
+//! messages only while each has found the other.
 
 use std::net::IpAddr;
 
@@ -9,15 +10,39 @@ use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 use tokio::time::timeout;
 
+use crate::PeerAddress;
 use crate::handshake::HANDSHAKE_TIMEOUT;
-use crate::hello::{Myself, Refusal, RefusalCode};
+use crate::hello::{Identity, Myself, Refusal, RefusalCode};
 use crate::shared::Shared;
 
+/// The process that has last answered the dialer of a server.
+pub(crate) struct Located {
+    process: (u64, Identity),
+    /// `None` if it has offered the connection.
+    pub(crate) address: Option<PeerAddress>,
+}
+
 impl Shared {
-    /// Records the process that has answered a server's dialer, and closes the link from the one before it.
-    pub(crate) fn locate(&self, peer: &Myself) {
-        self.located.borrow_mut().insert(peer.server_id, peer.incarnation);
+    /// Whether a link may carry the messages of this process (invariant 4e). Nothing that the process has stated is a reason to admit it.
+    pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
+        let (located, targets) = (self.located.borrow(), self.targets.borrow());
+        let is_found =
+            located.get(&peer.server_id).zip(targets.get(&peer.server_id)).is_some_and(|(found, target)| {
+                found.process == (peer.incarnation, peer.identity())
+                    && found.address.as_ref().is_none_or(|address| target.has(address))
+            });
+        is_found || self.membership.admits(peer.server_id, Location::Unknown)
+    }
+
+    /// Records the process that has answered a server's dialer, and closes a link that is no longer admitted.
+    pub(crate) fn locate(&self, peer: &Myself, address: Option<&PeerAddress>) {
+        let found = Located { process: (peer.incarnation, peer.identity()), address: address.cloned() };
+        self.located.borrow_mut().insert(peer.server_id, found);
         self.connected.borrow_mut().close_other_process(peer);
+        if !self.is_admitted(peer) {
+            // The address has been replaced during the dial.
+            self.forget_location(peer.server_id);
+        }
         self.location_changed.notify_waiters();
     }
 
@@ -25,11 +50,6 @@ impl Shared {
     pub(crate) fn forget_location(&self, server_id: ServerId) {
         self.located.borrow_mut().remove(&server_id);
         self.connected.borrow_mut().keep(|server| server != server_id);
-    }
-
-    pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
-        self.located.borrow().get(&peer.server_id) == Some(&peer.incarnation)
-            || self.membership.admits(peer.server_id, Location::Unknown)
     }
 
     /// Gives the dialer the time to find a process that has connected. Returns whether its messages may be read.

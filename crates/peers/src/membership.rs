@@ -17,8 +17,8 @@ pub struct PeerTarget {
 }
 
 impl PeerTarget {
-    pub(crate) fn lacks_host_of(&self, earlier: &PeerTarget) -> bool {
-        earlier.addresses.iter().any(|old| self.addresses.iter().all(|new| new.host != old.host))
+    pub(crate) fn has(&self, address: &PeerAddress) -> bool {
+        self.addresses.contains(address)
     }
 }
 

@@ -18,13 +18,14 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
+use crate::located::Located;
 use crate::offers::Offers;
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
 use crate::secret::Secret;
 use crate::tls::TlsHandshaker;
 use crate::trust::Trust;
-use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerStatus};
+use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerStatus, PeerTarget};
 
 /// Maximum number of concurrent outgoing snapshots. They share one rate limit.
 pub const TRANSFERS: usize = 8;
@@ -72,8 +73,9 @@ pub struct Shared {
     pub links: Arc<Links>,
     pub connected: RefCell<InboundLinks>,
     pub(crate) offers: Offers,
-    /// The incarnation that last answered the dialer of each server.
-    pub(crate) located: RefCell<HashMap<ServerId, u64>>,
+    /// The servers to dial.
+    pub(crate) targets: RefCell<HashMap<ServerId, PeerTarget>>,
+    pub(crate) located: RefCell<HashMap<ServerId, Located>>,
     pub(crate) location_changed: Notify,
     /// The address of a listener if all are on loopback, until that has been logged.
     pub(crate) loopback_listener: Cell<Option<SocketAddr>>,
@@ -124,6 +126,7 @@ impl Shared {
             links,
             connected: RefCell::default(),
             offers: Offers::default(),
+            targets: RefCell::default(),
             located: RefCell::default(),
             location_changed: Notify::new(),
             loopback_listener: Cell::new(None),

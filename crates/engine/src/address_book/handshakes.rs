@@ -120,8 +120,7 @@ impl AddressBook {
         self.is_stale |= self.announced.remove(&server).is_some();
     }
 
-    /// Handles the handshake of a server of this cluster. If this one lags, it may not know the peer or its address, although the peer
-    /// may lead by now. So the announced address may be dialed.
+    /// Handles the handshake of a server of this cluster. Its own address is dialed only if it is a prospective member.
     pub fn met(&mut self, peer: &Introduction) {
         let Some(line) = peer.own_line().filter(|line| peer.server != self.own && has_address(line)) else {
             return;
@@ -129,35 +128,19 @@ impl AddressBook {
         let addresses = Vec::from_iter(QuorumAddress::all(line));
         let dialed = self.targets.get(&peer.server);
         let is_dialed = dialed.is_some_and(|dialed| addresses.iter().all(|it| dialed.contains(it)));
-        if !is_dialed && self.follows(peer, &addresses) {
+        if !is_dialed && self.is_prospect(peer) {
             let version = peer.claim.map(|claim| claim.version);
             self.announced.insert(peer.server, Announcement { addresses, version });
             self.is_stale = true;
         }
     }
 
-    /// A caller's own address is dialed if the caller knows more than this server, or if there is no other. The caller must belong to
-    /// this ensemble.
-    fn follows(&self, peer: &Introduction, addresses: &[QuorumAddress]) -> bool {
-        let (is_trusted, deployment) = (self.is_trusted(), self.stored.deployment());
-        let is_stranger = self.is_stranger(&peer.lines, self.own);
-        let stored = Vec::from_iter(self.stored.addresses(peer.server));
-        let is_later = !is_trusted || peer.claim.is_none_or(|claim| claim.version > self.stored.version());
-        if is_later && peer.is_listed {
-            // Within a deployment, this server may have missed a change of all other members, or of all ports.
-            let has_stayed = stored.is_empty() || addresses.iter().all(|it| it.has_host_of(&stored));
-            return !is_stranger || is_trusted && peer.deployment == deployment && has_stayed;
-        }
-        if !is_trusted {
-            // An outdated file lacks the members that were added. They share its other addresses, unlike the original of a copy.
-            return !self.file.contains_key(&peer.server)
-                && stored == addresses
-                && identity::shares_another(self.own, &peer.lines, &self.file);
-        }
-        // With a single line, this server cannot recognise a stranger.
-        let is_known = self.stored.lines.len() > 1 || self.stored.membership.learners.contains(&peer.node);
-        let has_left = peer.deployment != deployment && peer.deployment.since >= deployment.since;
-        stored.is_empty() && is_known && !is_stranger && !has_left
+    /// Whether a caller is a learner that waits for its `reconfig`. It gets the log, and has no vote.
+    fn is_prospect(&self, peer: &Introduction) -> bool {
+        self.is_trusted()
+            && !self.stored.has(peer.server)
+            && self.stored.membership.learners.contains(&peer.node)
+            && peer.claim.is_some_and(|claim| !claim.is_voter)
     }
 
     /// Whether a peer with these lines belongs to an ensemble that shares only the address of `dialed` with this one.

@@ -170,31 +170,6 @@ fn earlier_ports_of_a_host_are_tried_until_another_server_has_them() {
 }
 
 #[test]
-fn a_caller_is_dialed_until_it_exits_or_is_removed() {
-    let mut book = book("a b", "a b");
-    for caller in [peer(1, "x b"), peer(2, "a y"), peer(3, "a b 0.0.0.0"), peer(3, "a y z")] {
-        book.met(&caller);
-        assert_eq!(targets(&mut book), "b", "{caller:?}");
-    }
-    book.met(&peer(3, "a b c"));
-    assert_eq!(targets(&mut book), "b c", "it may lead by now");
-    book.exited(3.into());
-    assert_eq!(targets(&mut book), "b");
-
-    book.observe(state("a b c").membership());
-    book.met(&later(peer(3, "a y z")));
-    assert_eq!(targets(&mut book), "b c", "a stranger moves no member");
-    for deployment in [Deployment::default(), Deployment { id: 9, since: LogIndex(5) }] {
-        book.exited(3.into());
-        assert_eq!(targets(&mut book), "b c");
-        book.met(&Introduction { deployment, ..later(peer(3, "a b z")) });
-        assert_eq!(targets(&mut book), "b c,z");
-    }
-    book.observe(state("a b").membership());
-    assert_eq!(targets(&mut book), "b");
-}
-
-#[test]
 fn a_server_that_has_applied_another_entry_than_the_relocation_is_refused() {
     let state = state("a b c");
     for (since, expected) in [(2, Err(Objection::OtherHistory)), (3, Ok(()))] {
@@ -279,18 +254,6 @@ fn a_removed_server_does_not_count_as_its_successor_that_has_no_node_yet() {
 }
 
 #[test]
-fn a_member_that_the_file_lacks_is_dialed_when_it_calls() {
-    let mut outdated = book("a b c", "a b z d");
-    outdated.met(&peer(4, "a b c w"));
-    assert_eq!(targets(&mut outdated), "b c", "a clone");
-    outdated.met(&peer(4, "a b c d"));
-    assert_eq!(targets(&mut outdated), "b c d");
-    let mut renumbered = book("x y", "x y ?");
-    renumbered.met(&peer(3, "x y z"));
-    assert_eq!(targets(&mut renumbered), "y z");
-}
-
-#[test]
 fn a_copy_of_an_only_voter_that_listens_everywhere_does_not_trust_its_observers() {
     let mut members = state("a b").membership().clone();
     members.voters.remove(&NodeId(2));
@@ -310,13 +273,6 @@ fn without_reconfig_a_member_moves_if_its_own_file_and_the_leaders_say_so() {
         book.called(peer(3, theirs));
         assert_eq!(book.completed_lines(), expected);
     }
-}
-
-#[test]
-fn an_only_member_does_not_dial_a_copy_back() {
-    let mut book = book("a", "a");
-    book.met(&peer(2, "a y z"));
-    assert_eq!(targets(&mut book), "");
 }
 
 #[test]

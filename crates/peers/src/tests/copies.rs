@@ -81,15 +81,28 @@ fn the_links_leave_a_host_that_is_no_longer_the_servers() {
 }
 
 #[test]
-fn another_name_for_the_same_host_keeps_the_link() {
-    let (one, mut two) = pair();
-    let mut renamed = two.target();
-    renamed.addresses[0].host = "localhost".to_owned();
-    one.peers.set_targets(vec![renamed]);
-    for _ in 0..100 {
-        assert_eq!(one.send(&two, b"frame"), Sent::Queued);
-        assert_eq!(two.wait_frames(1, 1), ["frame"]);
+fn a_caller_is_read_only_while_the_table_names_its_address() {
+    let (mut one, mut two, port) = (first(false), Server::new(2), ClosedPort::new());
+    two.peers.set_targets(vec![one.target()]);
+    two.wait_up(1);
+    // Server 1 closes the link unread: at first it has no address for the caller, and later another one.
+    for unnamed in [Vec::new(), vec![PeerTarget { addresses: vec![elsewhere(&port)], ..two.target() }]] {
+        one.peers.set_targets(unnamed);
+        two.wait_down(1);
+        two.wait_up(1);
+        two.send(&one, b"unread");
+        two.wait_down(1);
+        one.peers.set_targets(vec![two.target()]);
+        one.wait_up(2);
+        two.wait_up(1);
+        assert_eq!(two.send(&one, b"read"), Sent::Queued);
+        assert_eq!(one.wait_frames(2, 1), ["read"]);
     }
+}
+
+/// Returns an address at which nothing answers, on another host than that of the connections.
+fn elsewhere(port: &ClosedPort) -> PeerAddress {
+    PeerAddress { host: "127.0.0.2".to_owned(), ..port.target(2).addresses[0].clone() }
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! happen, so every partition is covered. Raft is reduced to one election: a process votes once, and a majority of nodes makes a
 //! leader. A disk that an operator replaces takes the leadership that rested on it along.
 
-pub mod relocation;
+pub mod copy;
+pub mod moved;
 
 use std::fmt;
 
@@ -18,7 +19,7 @@ const ORIGINAL: usize = 2;
 /// The rows of the decision's table.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Row 1: stored members are contacted only if the file leads to them.
+    /// A server dials only the lines of its file.
     pub file_leads_there: bool,
     /// Row 4: only the process at a server's address counts as that server.
     pub address_identifies: bool,

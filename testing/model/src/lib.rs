@@ -21,7 +21,8 @@
 //! |---|---|---|
 //! | [`lagging_disk`] | 1, 1a | logs in memory and on disk, power cuts, snapshots, backups, the replacement of a voter |
 //! | [`identity`] | 4e | three hosts and a copy; restores, recoveries and rollbacks; partitions and restarts |
-//! | [`identity::relocation`] | 4e | three hosts and three for a copy of any of their disks; a wrong line; partitions and restarts |
+//! | [`identity::copy`] | 4e | a copy of three disks; any wrong lines, edits, partitions and restarts |
+//! | [`identity::moved`] | 4e | a member that moves and the disk that it leaves behind; writable or read-only files; crashes |
 //! | [`forwarding`] | 5, 6 | a client's writes, two servers, links, leaders |
 //! | [`boot`] | 5b | runs of one server, the sessions they create |
 //! | [`lease`] | 8a to 8d | a client, its server, the leader and its successor, time |

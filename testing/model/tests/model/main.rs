@@ -1,10 +1,10 @@
 //! Exhaustive searches of the models.
 
+mod addresses;
 mod boot;
 mod epoch;
 mod forwarding;
 mod identity;
 mod lagging_disk;
 mod lease;
-mod relocation;
 mod timeout;

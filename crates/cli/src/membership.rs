@@ -5,10 +5,13 @@ mod args;
 mod ensemble;
 mod progress;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ostler_client::connection::{Client, Error};
+use ostler_types::member::ServerSpec;
 use ostler_types::{ErrorCode, ServerId, Zxid};
 use ostler_wire::{Request, Response};
 
@@ -92,6 +95,22 @@ pub fn config(args: &ConfigArgs) -> ExitCode {
         close(&client).await;
         printed.map(|()| true)
     })
+}
+
+/// Asks the server that runs with this dataDir for the lines of its members.
+///
+/// # Errors
+/// The cause, if it does not answer within five seconds or has no members.
+pub fn lines_of_running(data_dir: &Path) -> Result<BTreeMap<ServerId, ServerSpec>, String> {
+    let read = async {
+        let client = Target::of_data_dir(data_dir.to_owned()).session().await?.client;
+        let members = read_members(&client).await;
+        close(&client).await;
+        members.map(Ensemble::into_lines)
+    };
+    let runtime = crate::runtime().map_err(|error| error.to_string())?;
+    let answer = runtime.block_on(async { tokio::time::timeout(Duration::from_secs(5), read).await });
+    answer.map_err(|_| "it does not answer".to_owned())?.map_err(|error| error.to_string())
 }
 
 /// Changes the membership, waits for the change to complete, and prints the new membership.

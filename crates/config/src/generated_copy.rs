@@ -27,7 +27,7 @@ pub fn retire(config: &ServerConfig) {
     let Some(mut files) = MembershipFiles::of(config) else { return };
     let copy = dynamic.with_file_name(NAME);
     let mut retire = || -> io::Result<()> {
-        files.commit(ensemble.servers.iter().map(|(&id, spec)| (id, spec)), ensemble.version)?;
+        files.write(ensemble.servers.iter().map(|(&id, spec)| (id, spec)), Some(ensemble.version))?;
         remove_beside(&copy, "")?;
         remove_beside(&copy, ".bak")
     };
@@ -164,7 +164,7 @@ mod tests {
             let specs = ["a:1:2;3", "b:1:2;3"].map(|line| ServerSpec::parse(line).unwrap());
             MembershipFiles::of(&load(&copy))
                 .unwrap()
-                .commit([1.into(), 2.into()].into_iter().zip(&specs), Zxid(9))
+                .write([1.into(), 2.into()].into_iter().zip(&specs), Some(Zxid(9)))
                 .unwrap();
             assert_eq!((start(&copy), copy.exists()), (2, true));
 

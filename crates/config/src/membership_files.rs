@@ -1,7 +1,7 @@
 //! Writes membership changes back to the configuration files, so that a restart uses the current membership.
 //!
 //! As in ZooKeeper, the server lines move to `<file>.dynamic.<version>`, which the main file then refers to. Before the
-//! first change the main file is saved as `<file>.bak`. A proposed but uncommitted change is in `<file>.dynamic.next`.
+//! first change the main file is saved as `<file>.bak`. While a change is pending, the main file refers to `<file>.dynamic.next`.
 //! Each file is replaced atomically, so a crash between any two steps leaves a valid configuration.
 
 use std::collections::BTreeSet;
@@ -13,8 +13,9 @@ use ostler_types::{ServerId, Zxid};
 use ostler_values::properties;
 
 use crate::edited_file::{self, Replaced, file_error, remove_beside, save_edit, sync_parent, write_beside};
-use crate::{ServerConfig, table};
+use crate::{EnsembleConfig, ServerConfig, table};
 
+const PENDING_SUFFIX: &str = ".dynamic.next";
 /// Number of attempts to replace a file that keeps changing. Each takes an fsync.
 const ATTEMPTS: usize = 100;
 /// Number of replaced files that stay open for late edits.
@@ -28,6 +29,13 @@ pub struct MembershipFiles {
     /// The entries that the server has started with or has written. Any other is an operator's edit.
     known: BTreeSet<(String, String)>,
     replaced: Vec<Replaced>,
+}
+
+impl EnsembleConfig {
+    /// Whether the lines were written during a `reconfig`, which may have failed.
+    pub fn has_pending_lines(&self) -> bool {
+        self.dynamic_file.as_ref().is_some_and(|file| file.to_string_lossy().ends_with(PENDING_SUFFIX))
+    }
 }
 
 impl MembershipFiles {
@@ -45,39 +53,21 @@ impl MembershipFiles {
         })
     }
 
-    /// Writes the proposed `members` to `<file>.dynamic.next`.
-    ///
-    /// # Errors
-    /// Returns the I/O error with the file name.
-    pub fn propose<'a>(
-        &self,
-        members: impl IntoIterator<Item = (ServerId, &'a ServerSpec)>,
-        version: Zxid,
-    ) -> io::Result<()> {
-        let file = self.real_file()?;
-        let mut lines = lines(members.into_iter());
-        lines.push_str(&format!("version={:x}\n", version.0));
-        write_beside(&file, ".dynamic.next", lines.as_bytes()).map(drop)
-    }
-
-    /// Writes `members` as the committed membership of `version`, and removes the proposal.
+    /// Writes `members` as the membership of `version`. Without one, they are the members before and after a pending change.
     ///
     /// # Errors
     /// Returns the I/O error with the file name. Earlier steps remain in effect, and the call is safe to retry.
-    pub fn commit<'a>(
+    pub fn write<'a>(
         &mut self,
         members: impl IntoIterator<Item = (ServerId, &'a ServerSpec)>,
-        version: Zxid,
+        version: Option<Zxid>,
     ) -> io::Result<()> {
         let file = self.real_file()?;
         let members: Vec<_> = members.into_iter().collect();
         let client_is_in_line =
             members.iter().any(|(id, spec)| *id == self.server_id && spec.client.is_some());
-        let dynamic = write_beside(
-            &file,
-            &format!(".dynamic.{:x}", version.0),
-            lines(members.iter().copied()).as_bytes(),
-        )?;
+        let suffix = version.map_or(PENDING_SUFFIX.to_owned(), |version| format!(".dynamic.{:x}", version.0));
+        let dynamic = write_beside(&file, &suffix, lines(members.iter().copied()).as_bytes())?;
         for _ in 0..ATTEMPTS {
             let old = read(&file)?;
             let new = referring_to(&dynamic, &old, client_is_in_line)?;
@@ -114,12 +104,12 @@ impl MembershipFiles {
             self.known.extend(after.difference(&before).cloned());
             let merged = self.merge_late_edits();
             sync_parent(&file)?;
-            return remove_beside(&file, ".dynamic.next").and(merged);
+            return version.map_or(Ok(()), |_| remove_beside(&file, PENDING_SUFFIX)).and(merged);
         }
         Err(file_error("write", &file, io::Error::other("it is empty or keeps changing")))
     }
 
-    /// Takes over the edits of programs that opened the file before a [`commit`](Self::commit), and have written since.
+    /// Takes over the edits of programs that opened the file before a [`write`](Self::write), and have written since.
     ///
     /// # Errors
     /// Returns the I/O error with the file name.
@@ -196,7 +186,7 @@ mod tests {
         fs::write(&file, OLD).unwrap();
         let (mut files, one, three) = (files_of(&file), spec("a:1:2;2181"), spec("c:1:2:observer;h:3"));
         let mut commit =
-            |version| files.commit([(1.into(), &one), (3.into(), &three)], Zxid(version)).unwrap();
+            |version| files.write([(1.into(), &one), (3.into(), &three)], Some(Zxid(version))).unwrap();
         let kept = "# ours\ndataDir=/d\nclientPortListenBacklog=9\nreconfigEnabled=true\nsnapCount=7\n";
         let reference = |version| format!("dynamicConfigFile={}.dynamic.{version}\n", file.display());
         for version in [1, 2] {
@@ -219,7 +209,7 @@ mod tests {
         let deployed = format!("{OLD}\nserver.5=e:1:2");
         fs::write(&file, &deployed).unwrap();
         let mut restarted = MembershipFiles { known: entries(deployed.as_bytes()), ..files_of(&file) };
-        restarted.commit([(1.into(), &one)], Zxid(4)).unwrap();
+        restarted.write([(1.into(), &one)], Some(Zxid(4))).unwrap();
         assert_eq!(text(".edited"), deployed);
     }
 
@@ -228,7 +218,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
         fs::write(&file, OLD).unwrap();
-        files_of(&file).commit([(1.into(), &spec("a:1:2"))], Zxid(1)).unwrap();
+        files_of(&file).write([(1.into(), &spec("a:1:2"))], Some(Zxid(1))).unwrap();
         assert!(fs::read_to_string(file).unwrap().contains("\nclientPort=2181\n"));
     }
 
@@ -250,15 +240,12 @@ mod tests {
         let mut files = MembershipFiles::of(&read()).unwrap();
         let (one, three) = (spec("a:1:2;2181"), spec("c:1:2:observer;4"));
         let members = || [(ServerId::from(1), &one), (3.into(), &three)];
-        files.propose(members(), Zxid(0x1f)).unwrap();
+        files.write(members(), None).unwrap();
         let next = fs::read_to_string(dir.path().join("real.cfg.dynamic.next")).unwrap();
-        assert_eq!(
-            next,
-            "server.1=a:1:2:participant;0.0.0.0:2181\nserver.3=c:1:2:observer;0.0.0.0:4\nversion=1f\n"
-        );
-        assert_eq!(read().ensemble.unwrap().servers.len(), 2, "a proposal is not read");
+        assert_eq!(next, "server.1=a:1:2:participant;0.0.0.0:2181\nserver.3=c:1:2:observer;0.0.0.0:4\n");
+        assert_eq!(read().ensemble.unwrap().servers, members().map(|(id, spec)| (id, spec.clone())).into());
         for version in [0x1f, 0x20, 0x20] {
-            files.commit(members(), Zxid(version)).unwrap();
+            files.write(members(), Some(Zxid(version))).unwrap();
             let config = read();
             assert_eq!(config.listen.client.as_ref().unwrap().to_string(), "*:2181");
             let ensemble = config.ensemble.unwrap();
@@ -292,7 +279,7 @@ mod tests {
     #[test]
     fn a_failure_names_the_file() {
         let mut files = files_of(Path::new("/nonexistent/zoo.cfg"));
-        let error = files.commit([], Zxid(1)).unwrap_err().to_string();
+        let error = files.write([], Some(Zxid(1))).unwrap_err().to_string();
         assert!(error.starts_with("cannot find /nonexistent/zoo.cfg: "), "{error}");
     }
 }

@@ -10,9 +10,10 @@
 //! | elections | `role`, `failover`, `backoff`, `placement` |
 //! | the path of a write | `forwarder`, `proposer`, `clock`, `durability`, `committed`, `snapshots` |
 //! | sessions | `session_reports`, `findings` |
-//! | members | `reconfiguration`, `pending_change`, `edited_lines`, `expansion`, `relocation`, `feature_level` |
+//! | members | `reconfiguration`, `pending_change`, `edited_lines`, `expansion`, `addresses`, `feature_level` |
 //! | monitoring, and the input of `placement` | `service`, `disk_lags`, `log_syncs` |
 
+mod addresses;
 mod agreement;
 mod announcements;
 mod backoff;
@@ -37,7 +38,6 @@ mod pending_change;
 mod placement;
 mod proposer;
 mod reconfiguration;
-mod relocation;
 mod role;
 mod service;
 mod session_reports;
@@ -69,6 +69,7 @@ use crate::service::{Degradation, ServiceView};
 use crate::shared::ensemble_view::Capacity;
 use crate::stalls::StallDetector;
 use crate::{BetweenSteps, Lease};
+use addresses::Addresses;
 use agreement::Agreement;
 use backoff::Backoff;
 use capacities::Capacities;
@@ -87,7 +88,6 @@ use peers::Peers;
 use placement::Placement;
 use proposer::Proposer;
 use reconfiguration::Action;
-use relocation::Relocation;
 use role::{Leadership, Role};
 use service::Measurements;
 use session_reports::SessionReports;
@@ -153,7 +153,7 @@ pub struct Core {
 
     edited_lines: EditedLines,
     expansion: ExpansionProgress,
-    relocation: Relocation,
+    addresses: Addresses,
     /// A removed server serves no clients, and can be added again with its disk.
     is_removed: bool,
 
@@ -201,7 +201,7 @@ impl Core {
             findings: SharedFindings::default(),
             edited_lines: EditedLines::default(),
             expansion: ExpansionProgress::new(now),
-            relocation: Relocation::default(),
+            addresses: Addresses::default(),
             is_removed: false,
             service: Measurements::default(),
             log_syncs: LogSyncs::default(),
@@ -249,9 +249,9 @@ impl Core {
         self.share_load(now);
         self.peers.forget_added(self.replica.state().read().membership());
         self.observe_expansion(now);
-        let term = self.replicator.term();
-        if self.relocation.is_waiting_in(term) && self.role.has_won(term) && self.replicator.is_leader() {
-            self.begin_leading(now);
+        if let Some(book) = &self.settings.address_book {
+            self.addresses.tick(book, &self.peers, &mut self.effects, now);
+            self.review_addresses(now);
         }
         self.measure_service(now);
     }
@@ -380,6 +380,9 @@ impl Core {
     /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: MonoTime) {
         self.peers.link_up(node, server, version, now);
+        if let Some(book) = &self.settings.address_book {
+            Addresses::linked(book, node, &self.peers, &mut self.effects);
+        }
         self.raise_feature_level();
         // Reports may have been lost with the previous link, or with an earlier process of that server.
         let slot = self.replica.state().read().membership().slot_of(server);
@@ -457,6 +460,9 @@ impl Core {
                 return Ok(());
             }
         };
+        if self.needs_membership(&frame) && self.is_guest(node) {
+            return Ok(());
+        }
         let sharing = self.settings.ensemble.sharing();
         match frame {
             PeerFrame::Consensus(message) => {
@@ -486,7 +492,7 @@ impl Core {
             PeerFrame::Diverged { index, expected } => {
                 self.agreement.check_own_digest(index, expected, &self.replica, &mut self.effects)
             }
-            PeerFrame::NotMember { index } => self.handle_not_member(index),
+            PeerFrame::NotMember { index } => self.handle_not_member(node, index),
             PeerFrame::Time { wall_ms } => {
                 self.detect_stall(now);
                 self.clock.handle_report(node, wall_ms, &self.peers, now);
@@ -500,6 +506,10 @@ impl Core {
             PeerFrame::Refused(all) => sharing.meters.record_refusals(all, now),
             PeerFrame::Watched(paths) => sharing.fan_out.set_remote(node, paths, now),
             PeerFrame::Waits(waits) => self.replica.publish_waits(&waits),
+            PeerFrame::Table(report) => {
+                self.settings.address_book.iter().for_each(|book| book.lock().record_report(node, &report));
+                self.review_addresses(now);
+            }
             PeerFrame::EditedLines(lines) => self.edited_lines.record(node, lines, now),
             PeerFrame::Prospective(server) => self.prospective_peer(server, node, now),
             PeerFrame::Service(frame) => {
@@ -509,6 +519,19 @@ impl Core {
             PeerFrame::Disk { is_full } => self.disk_space.record_report(node, is_full, now),
         }
         Ok(())
+    }
+
+    /// Whether a frame could change the log, the leader or the data of this server.
+    fn needs_membership(&self, frame: &PeerFrame) -> bool {
+        match frame {
+            PeerFrame::Consensus(it) => !it.is_acknowledgement() || it.term() > self.replicator.term(),
+            PeerFrame::Diverged { .. } => true,
+            _ => false,
+        }
+    }
+
+    fn is_guest(&self, node: NodeId) -> bool {
+        self.settings.address_book.as_ref().is_some_and(|book| book.lock().is_guest(node))
     }
 
     fn consensus(&mut self, message: PeerMessage, now: MonoTime) -> Result<(), CoreError> {
@@ -625,10 +648,7 @@ impl Core {
     /// Called when the first entry of this leader's term is applied, and again until the membership has the addresses in use.
     #[cold]
     fn begin_leading(&mut self, now: MonoTime) {
-        let (term, nonce) = (self.replicator.term(), self.replica.nonce());
-        let checked = self.relocation.check(term, (&self.replica.state().read(), &self.settings), nonce, now);
-        if let Err(commands) = checked {
-            commands.iter().rev().for_each(|command| self.proposer.prepend(command));
+        if !self.store_addresses(now) {
             return;
         }
         self.role.begin_leading(self.new_leader_tasks(now), now);
@@ -642,6 +662,36 @@ impl Core {
             if may_serve {
                 self.replica.register();
             }
+        }
+    }
+
+    /// Compares the membership with the tables, if this server has applied the first entry of its term as the leader.
+    fn review_addresses(&mut self, now: MonoTime) {
+        let term = self.replicator.term();
+        if !(self.addresses.is_leading_in(term) && self.role.has_won(term) && self.replicator.is_leader()) {
+            return;
+        }
+        if !self.role.is_leading() {
+            self.begin_leading(now);
+            return;
+        }
+        // A sole voter has no contacts, and a leader's own table must have a change before it is compared.
+        if self.expansion.is_complete() {
+            self.follow_addresses(now);
+        }
+        self.store_addresses(now);
+    }
+
+    /// Returns whether the membership has the addresses in use. Otherwise this leader proposes them.
+    fn store_addresses(&mut self, now: MonoTime) -> bool {
+        let (term, state) = ((self.replicator.term(), !self.role.is_leading()), self.replica.state().read());
+        let reviewed = self.addresses.review(term, (&state, &self.settings), self.replica.nonce(), now);
+        reviewed.map_err(|commands| commands.iter().rev().for_each(|it| self.proposer.prepend(it))).is_ok()
+    }
+
+    fn follow_addresses(&mut self, now: MonoTime) {
+        if let Some(book) = &self.settings.address_book {
+            self.addresses.follow(book, &self.replica.state().read(), now);
         }
     }
 
@@ -1113,6 +1163,7 @@ impl Core {
         if !may_serve {
             return;
         }
+        self.follow_addresses(now);
         if !self.agreement.has_diverged() && !self.is_removed {
             if self.replica.is_registered() {
                 self.service.confirmed(now.since(at));
@@ -1173,7 +1224,9 @@ impl Core {
     pub fn uninitialized_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
         self.peers.announce_uninitialized(server, node, now);
         self.expansion.forget(server);
-        let Some(reconfiguration) = self.role.reconfiguration_mut() else { return };
+        let is_found =
+            self.settings.address_book.as_ref().is_none_or(|book| book.lock().confirms(server, node));
+        let Some(reconfiguration) = self.role.reconfiguration_mut().filter(|_| is_found) else { return };
         let command = reconfiguration.replacement(
             server,
             node,
@@ -1193,6 +1246,11 @@ impl Core {
     /// Records the announcement of an authenticated server that has never been a member.
     pub fn prospective_peer(&mut self, server: ServerId, node: NodeId, now: MonoTime) {
         self.peers.announce_prospective(server, node, now);
+    }
+
+    /// Returns the `server.N` lines that are in the files now, if the server follows them.
+    pub fn lines_in_files(&self) -> Option<ServerLines> {
+        Some(self.settings.address_book.as_ref()?.lock().file().clone())
     }
 
     /// Announces that this server has never been a member. The announcement expires, so repeat it until it is one.
@@ -1227,7 +1285,6 @@ impl Core {
             expansion: &self.expansion,
             last: self.replicator.last().0,
             matched: self.replicator.progress().iter().map(|peer| (peer.node, peer.matched)).collect(),
-            nonce: self.replica.nonce(),
             now,
         };
         let actions = reconfiguration.check(&inputs, &mut self.edited_lines);
@@ -1274,18 +1331,18 @@ impl Core {
     /// During an expansion the data may not be the ensemble's, and a copy would lead clients to its original. So neither is served
     /// read-only.
     fn publish_own_membership(&self) {
-        let is_trusted = self.expansion.is_complete()
-            || self.settings.address_book.as_ref().is_none_or(|book| book.lock().is_trusted());
-        self.lease.set_node(self.peers.has_own_node() && self.expansion.obstacle().is_none() && is_trusted);
+        let is_at_home = self.expansion.is_complete()
+            || self.settings.address_book.as_ref().is_none_or(|book| book.lock().is_at_home());
+        self.lease.set_node(self.peers.has_own_node() && self.expansion.obstacle().is_none() && is_at_home);
     }
 
     /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
     /// ignored unless `index` is beyond the local membership, because this server may have been added since.
-    pub fn handle_not_member(&mut self, index: LogIndex) {
+    pub fn handle_not_member(&mut self, from: NodeId, index: LogIndex) {
         // The membership of a snapshot takes effect before its installation completes.
         let known = self.snapshots.accepted().unwrap_or(self.applied());
         // A removed server keeps sending reports, and receives this notice each time.
-        if index > known && self.peers.has_own_node() && !self.is_removed {
+        if index > known && self.peers.has_own_node() && !self.is_removed && !self.is_guest(from) {
             self.leave_ensemble();
         }
     }

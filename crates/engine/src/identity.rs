@@ -20,8 +20,6 @@ pub enum Location {
     Listed,
     /// It offers connections from another address while no process answers at the server's.
     Elsewhere,
-    /// It has only dialed this server.
-    Unknown,
 }
 
 /// A peer's statement about the membership that it has applied.
@@ -61,14 +59,9 @@ pub fn is_stranger(dialed: ServerId, mut theirs: ServerLines, ours: &ServerLines
     same.is_empty() && (!moved.is_empty() || theirs.len() > 1)
 }
 
-/// Whether two lists have an address in common, other than that of `dialed`.
-pub fn shares_another(dialed: ServerId, a: &ServerLines, b: &ServerLines) -> bool {
-    compare(a, b).0.iter().any(|&server| server != dialed)
-}
-
 /// Row 4: whether to read the messages of a process as those of the server that it claims to be.
 pub fn admits(location: Location, may_be_elsewhere: bool) -> bool {
-    location == Location::Listed || location == Location::Elsewhere && may_be_elsewhere
+    location == Location::Listed || may_be_elsewhere
 }
 
 /// A server that was the only voter when it started.
@@ -128,7 +121,7 @@ pub fn yields_to(conflict: Conflict, members: &Membership, listed: Option<&Serve
 }
 
 /// Returns the servers that both lists have at the same address, and those that they have at different ones.
-fn compare(a: &ServerLines, b: &ServerLines) -> (Vec<ServerId>, Vec<ServerId>) {
+pub(crate) fn compare(a: &ServerLines, b: &ServerLines) -> (Vec<ServerId>, Vec<ServerId>) {
     let is_comparable = |server: &ServerId| [a, b].iter().all(|it| it.get(server).is_some_and(has_address));
     a.keys().copied().filter(is_comparable).partition(|server| share_address(&a[server], &b[server]))
 }

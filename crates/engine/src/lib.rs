@@ -35,7 +35,7 @@ pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
 pub use auth::{
     AuthSettings, DigestAlgorithm, FailedResumes, SaslSettings, address_identity, hash_secret, peer_id,
 };
-pub use codec::batch::{ProposalSizes, Proposals};
+pub use codec::batch::{ProposalSizes, Proposals, last_boot};
 pub use codec::command::{CommandError, membership_context, parse_membership_context};
 #[cfg(feature = "simulation")]
 pub use codec::command::{EncodedAuth, NumberedWrite};

@@ -7,12 +7,13 @@ use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, ServerId, SessionId, Term};
 
+use crate::address_book::TableReport;
 use crate::codec::command::{CommandBuffer, CommandError, Fields, put_lines};
 use crate::evidence::SessionEvidence;
 use crate::service::{ServiceFrame, put_ms};
 
 /// Newest supported version of the peer protocol.
-pub const VERSION: u16 = 12;
+pub const VERSION: u16 = 13;
 /// Oldest supported version, that of release 0.7.0. Leases, feature levels and the log's entries assume that no peer is older.
 pub const OLDEST_VERSION: u16 = 12;
 
@@ -46,6 +47,7 @@ mod kind {
     pub(super) const SERVICE: u8 = 20;
     pub(super) const REFUSED: u8 = 22;
     pub(super) const CAPACITY: u8 = 23;
+    pub(super) const TABLE: u8 = 24;
 }
 
 /// One frame between two cores.
@@ -97,6 +99,8 @@ pub enum PeerFrame {
     },
     /// The bytes that the tree and a write may take together on the sender.
     Capacity(u64),
+    /// The addresses that the sender dials. It is sent on each new link, and after each change. Since version 13.
+    Table(Box<TableReport>),
     /// Whether the sender's log cannot grow.
     Disk { is_full: bool },
     /// The sender's findings about sessions without a working connection.
@@ -154,7 +158,7 @@ pub enum FrameError {
 pub fn is_bulk(frame: &[u8]) -> bool {
     match frame {
         [_, kind::CONSENSUS, message @ ..] => PeerMessage::is_bulk(message),
-        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::EDITED_LINES, ..] => true,
+        [_, kind::FORWARD | kind::NOT_MEMBER | kind::WATCHED | kind::EDITED_LINES | kind::TABLE, ..] => true,
         _ => false,
     }
 }
@@ -222,6 +226,14 @@ impl PeerFrame {
             PeerFrame::Memory { is_short } => {
                 out.put_u8(kind::MEMORY);
                 out.put_u8((*is_short).into());
+            }
+            PeerFrame::Table(report) => {
+                let mut body = vec![kind::TABLE];
+                body.put_u64(report.rewritten.0);
+                put_lines(&mut body, &report.lines);
+                body.put_u16(report.linked.len() as u16);
+                report.linked.iter().for_each(|server| body.put_i64(server.get()));
+                out.put_slice(&body);
             }
             PeerFrame::Capacity(bytes) => {
                 out.put_u8(kind::CAPACITY);
@@ -343,6 +355,9 @@ impl PeerFrame {
             kind::NOT_MEMBER => PeerFrame::NotMember { index: LogIndex(bytes.try_get_u64().map_err(cut)?) },
             kind::TIME => PeerFrame::Time { wall_ms: bytes.try_get_i64().map_err(cut)? },
             kind::MEMORY => PeerFrame::Memory { is_short: bytes.try_get_u8().map_err(cut)? != 0 },
+            kind::TABLE => {
+                return table_report(bytes).map(PeerFrame::Table).ok_or(FrameError::Malformed("table"));
+            }
             kind::CAPACITY => PeerFrame::Capacity(bytes.try_get_u64().map_err(cut)?),
             kind::DISK => PeerFrame::Disk { is_full: bytes.try_get_u8().map_err(cut)? != 0 },
             kind::FINDINGS => {
@@ -384,6 +399,17 @@ fn read_all<T>(bytes: &mut Bytes, read: fn(&mut Bytes) -> Option<T>) -> Result<V
         bytes.has_remaining().then(|| read(bytes).ok_or(FrameError::Malformed("cut short")))
     })
     .collect()
+}
+
+fn table_report(mut bytes: Bytes) -> Option<Box<TableReport>> {
+    let rewritten = LogIndex(bytes.try_get_u64().ok()?);
+    let mut fields = Fields(&bytes);
+    let lines = fields.lines().ok()?;
+    let (&count, ids) = fields.0.split_first_chunk()?;
+    let (ids, []) = ids.as_chunks() else { return None };
+    let linked = ids.iter().map(|&id| ServerId::new(i64::from_be_bytes(id))).collect::<Option<_>>()?;
+    (ids.len() == usize::from(u16::from_be_bytes(count)))
+        .then(|| Box::new(TableReport { lines, linked, rewritten }))
 }
 
 #[cfg(test)]
@@ -438,6 +464,11 @@ mod tests {
             })),
             PeerFrame::Disk { is_full: true },
             PeerFrame::Capacity(5 << 30),
+            PeerFrame::Table(Box::new(TableReport {
+                lines: [(2.into(), ostler_types::member::ServerSpec::parse("a:1:2;3").unwrap())].into(),
+                linked: [2.into()].into(),
+                rewritten: LogIndex(7),
+            })),
             PeerFrame::Forward { term: Term(3), commands: commands.repeat(3).into(), tickets },
             PeerFrame::Usage(vec![UsageReport { tenant: 9, used, is_limited: true }]),
             PeerFrame::Refused(vec![RefusedSession { tenant: 9, session: SessionId(-2), ttl: Millis(6) }]),

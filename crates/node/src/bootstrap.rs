@@ -25,13 +25,13 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::server_lines::parse_line;
-use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress};
+use ostler_engine::address_book::{AddressBook, Introduction};
 use ostler_engine::identity::MembershipClaim;
 use ostler_storage::Identity;
 use ostler_tree::{Deployment, Member, ServerLines, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::time::Millis;
-use ostler_types::{LogIndex, NodeId, ServerId, Zxid};
+use ostler_types::{LogIndex, NodeId, ServerId, Term, Zxid};
 
 pub use self::discovery::Discovery;
 pub use self::prior_data::{PriorData, ZooKeeperPosition};
@@ -49,12 +49,14 @@ const VERSION_PREFIX: &str = "version=";
 const VOTES_ITEM: &str = "votes";
 /// Prefix of the item with the id and the log index of the last relocation, if there was one.
 const DEPLOYMENT_PREFIX: &str = "deployment=";
-/// Item of a server that trusts its stored addresses.
-const TRUSTED_ITEM: &str = "trusted";
-/// Prefix of the item with the address that the sender has dialed.
-const DIALED_PREFIX: &str = "dialed=";
-/// Item of a server that has that address in its trusted membership.
-const LISTED_ITEM: &str = "listed";
+/// Prefix of the sender's line in its membership.
+const STORED_LINE_PREFIX: &str = "stored=";
+/// Prefix of the last boot of the sender that its disk has.
+const BOOT_PREFIX: &str = "boot=";
+/// Item of a server that knows that its stored addresses are in use.
+const AT_HOME_ITEM: &str = "trusted";
+/// Item that such a server puts first when it dials one of them.
+pub const LISTED_ITEM: &str = "listed";
 /// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
 pub const NEW_ENSEMBLE_FILE: &str = "new-ensemble";
 /// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
@@ -191,32 +193,40 @@ fn lines_text(voter: &str, servers: &BTreeMap<ServerId, ServerSpec>, own: &Serve
 
 /// Parses the sender's own line from an announcement.
 pub fn own_line(text: &str) -> Option<ServerSpec> {
-    ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE_PREFIX))?)
+    line_item(text, OWN_LINE_PREFIX)
+}
+
+fn line_item(text: &str, prefix: &str) -> Option<ServerSpec> {
+    ServerSpec::parse(text.split(',').find_map(|item| item.strip_prefix(prefix))?)
 }
 
 /// Returns the announcement of the initialized server `own`.
 pub fn introduction_text(book: &AddressBook, own: ServerId) -> String {
     let members = book.membership();
-    let node = members.slot_of(own).and_then(|slot| members.members.get(&slot)?.node);
+    let member = members.slot_of(own).and_then(|slot| members.members.get(&slot));
     let Deployment { id, since } = members.deployment;
     let items = [
-        Some(members_text(book.file(), &book.announced_line())),
+        Some(members_text(book.table(), book.announced_line())),
         Some(format!("{VERSION_PREFIX}{:x}", members.version.0)),
-        node.is_some_and(|node| members.voters.contains(&node)).then(|| VOTES_ITEM.to_owned()),
+        member
+            .and_then(|it| it.node)
+            .is_some_and(|node| members.voters.contains(&node))
+            .then(|| VOTES_ITEM.to_owned()),
         (id != 0).then(|| format!("{DEPLOYMENT_PREFIX}{id:x}:{:x}", since.0)),
-        book.is_trusted().then(|| TRUSTED_ITEM.to_owned()),
+        member.map(|it| format!("{STORED_LINE_PREFIX}{}", it.spec)),
+        Some(format!("{BOOT_PREFIX}{}", book.boot())),
+        book.is_at_home().then(|| AT_HOME_ITEM.to_owned()),
     ];
     Vec::from_iter(items.into_iter().flatten()).join(",")
 }
 
-/// Returns the items that an initialized server puts first when it dials `address`.
-pub fn dial_text(address: &QuorumAddress, is_listed: bool) -> String {
-    let text = format!("{DIALED_PREFIX}{address},");
-    if is_listed { format!("{text}{LISTED_ITEM},") } else { text }
-}
-
-/// Parses the announcement of a server.
-pub fn introduction((server, node): (ServerId, NodeId), incarnation: u64, text: &str) -> Introduction {
+/// Parses the announcement of a server. `last_entry` is the end of its log at its start.
+pub fn introduction(
+    (server, node): (ServerId, NodeId),
+    incarnation: u64,
+    last_entry: (LogIndex, Term),
+    text: &str,
+) -> Introduction {
     let has = |item| text.split(',').any(|it| it == item);
     let value = |prefix| text.split(',').find_map(|item| item.strip_prefix(prefix));
     let deployment = value(DEPLOYMENT_PREFIX).and_then(|value| {
@@ -232,8 +242,12 @@ pub fn introduction((server, node): (ServerId, NodeId), incarnation: u64, text: 
         claim: zxid_item(text, VERSION_PREFIX)
             .map(|version| MembershipClaim { version, is_voter: has(VOTES_ITEM) }),
         deployment: deployment.unwrap_or_default(),
-        is_trusted: has(TRUSTED_ITEM),
-        dialed: value(DIALED_PREFIX).and_then(QuorumAddress::parse),
+        // Release 0.7.0 announces its stored line as its own while it is at home.
+        stored_line: line_item(text, STORED_LINE_PREFIX)
+            .or_else(|| own_line(text).filter(|_| has(AT_HOME_ITEM))),
+        boot: value(BOOT_PREFIX).and_then(|boot| boot.parse().ok()),
+        last_entry,
+        is_at_home: has(AT_HOME_ITEM),
         is_listed: has(LISTED_ITEM),
     }
 }

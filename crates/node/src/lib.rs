@@ -15,7 +15,6 @@
 //! * [`ArchiveCursor`] reads the log for backups.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
-mod accepted_lines;
 mod append_queue;
 mod archive_cursor;
 mod bootstrap;
@@ -38,13 +37,13 @@ mod startup;
 pub use append_queue::{AppendQueue, DurableRounds};
 pub use archive_cursor::ArchiveCursor;
 pub use bootstrap::{
-    BootstrapOutcome, Discovery, EXPECTS_DATA_ITEM, INITIALIZE_FILE, NEW_ENSEMBLE_FILE, PeerAnnouncement,
-    PeerStatus, PriorData, ZooKeeperPosition, announcement, dial_text, introduction, introduction_text,
-    may_be_prospective, may_join, members_text, own_line,
+    BootstrapOutcome, Discovery, EXPECTS_DATA_ITEM, INITIALIZE_FILE, LISTED_ITEM, NEW_ENSEMBLE_FILE,
+    PeerAnnouncement, PeerStatus, PriorData, ZooKeeperPosition, announcement, introduction,
+    introduction_text, may_be_prospective, may_join, members_text, own_line,
 };
 pub use core_schedule::CoreSchedule;
 pub use initial_state::{initial_state, write_initial_snapshot, write_initial_state};
-pub use lines_watch::{LinesRecord, LinesSettings, LinesWatch};
+pub use lines_watch::{LinesNotice, LinesRecord, LinesSettings, LinesWatch};
 pub use log_reads::{LogCursorError, LogCursors, LogPurge};
 pub use log_space::LogSpace;
 pub use lost_data::{LostData, SetAside};
@@ -52,7 +51,7 @@ pub use recovery::{
     Compaction, DataError, Recovered, StateLoader, footprint_of, log_entries, replicator, restore, restore_on,
 };
 pub use rejoin::Rejoin;
-pub use server_lines::SERVER_LINES_FILE;
+pub use server_lines::{SERVER_LINES_FILE, list_lines};
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, SnapshotWriteProgress, offer, ticket_from};
 pub use startup::{
     DataDirState, DataPaths, HISTORY_FILE, RECENT_HISTORY_FILE, SECRET_FILE, SESSIONS_FILE, StartupHooks,

@@ -1,19 +1,30 @@
 //! Compares this server's `server.N` lines with the membership, announces them if they were edited, and tells the operator while
 //! they differ (decision 23). Also keeps the core's conflicts with the listed servers on disk (decision 28).
 
-use ostler_engine::address_book::AcceptedLines;
+use std::collections::BTreeSet;
+
 use ostler_engine::identity::Conflicts;
 use ostler_engine::{Core, SharedState};
-use ostler_tree::{LinesDifference, Membership, ServerLines};
+use ostler_tree::{LinesDifference, Membership, ServerLines, missing_lines};
 use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{ServerId, Zxid};
 
-use crate::{DataError, DataPaths, SERVER_LINES_FILE};
+use crate::{DataError, DataPaths, SERVER_LINES_FILE, list_lines};
 
 const CHECK_INTERVAL_MS: Millis = Millis(500);
 /// Time after which a server that does not serve reports a difference. Until then it may be replaying older memberships.
 const REPLAY_MS: Millis = Millis(3_000);
+/// Time in which the server has rewritten its files, if it can, and has read them again.
+const REWRITE_MS: Millis = Millis(5_000);
+
+/// A difference between the lines and the membership, with its remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinesNotice {
+    pub text: String,
+    /// Whether the files mislead about the voters, so that an operator may stop one too many.
+    pub is_trouble: bool,
+}
 
 /// The part of a server's configuration that concerns its lines.
 #[derive(Clone, Debug)]
@@ -41,7 +52,11 @@ pub struct LinesWatch {
     started: MonoTime,
     next_check: MonoTime,
     compared: Option<Inputs>,
-    notice: Option<String>,
+    /// The voters when this server began to serve.
+    first_voters: Option<BTreeSet<ServerId>>,
+    /// The time since which the files have lacked lines that `reconfig` should have written.
+    outdated_since: Option<MonoTime>,
+    notice: Option<LinesNotice>,
 }
 
 /// A change to the files in `dataDir`. They must be written in order.
@@ -54,10 +69,9 @@ pub enum LinesRecord {
     /// This server serves as the only member, although its lines list others.
     OnlyMember,
     Conflicts(Conflicts),
-    Accepted(AcceptedLines),
 }
 
-/// Everything on which the result of a comparison depends.
+/// Everything on which the records depend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Inputs {
     version: Zxid,
@@ -95,6 +109,8 @@ impl LinesWatch {
             started: now,
             next_check: now,
             compared: None,
+            first_voters: None,
+            outdated_since: None,
             notice: None,
         }
     }
@@ -106,7 +122,8 @@ impl LinesWatch {
     /// Compares the lines with the membership, and repeats the announcements. Returns the records that the caller must write.
     pub fn check(&mut self, core: &mut Core, state: &SharedState, now: MonoTime) -> Vec<LinesRecord> {
         self.next_check = now + CHECK_INTERVAL_MS;
-        let mut records = self.compare(state.read().membership(), core.is_serving(), now);
+        let file = core.lines_in_files().unwrap_or_else(|| self.settings.lines.clone());
+        let mut records = self.compare(state.read().membership(), &file, core.is_serving(), now);
         if self.conflicts != *core.conflicts() {
             self.conflicts.clone_from(core.conflicts());
             records.push(LinesRecord::Conflicts(self.conflicts.clone()));
@@ -116,6 +133,8 @@ impl LinesWatch {
         let LinesSettings { server, lines, follows_edits, is_migration_trial, .. } = &self.settings;
         if *follows_edits
             && !is_migration_trial
+            // After another edit, the leader would store the addresses of one and the other in turn.
+            && file == *lines
             && (is_edited || core.is_edit_of_another_voter(*server, lines, now))
         {
             core.announce_edited_lines(lines, now);
@@ -127,11 +146,17 @@ impl LinesWatch {
     }
 
     /// Returns the warning for the operator, as of the last check.
-    pub fn notice(&self) -> Option<&str> {
-        self.notice.as_deref()
+    pub fn notice(&self) -> Option<&LinesNotice> {
+        self.notice.as_ref()
     }
 
-    fn compare(&mut self, members: &Membership, is_serving: bool, now: MonoTime) -> Vec<LinesRecord> {
+    fn compare(
+        &mut self,
+        members: &Membership,
+        file: &ServerLines,
+        is_serving: bool,
+        now: MonoTime,
+    ) -> Vec<LinesRecord> {
         let inputs = Inputs {
             version: members.version,
             members: members.members.len(),
@@ -140,12 +165,51 @@ impl LinesWatch {
             is_final: is_serving && members.pending.is_none(),
             is_known: !members.members.is_empty() && (is_serving || now.since(self.started) > REPLAY_MS),
         };
-        if self.compared.replace(inputs) == Some(inputs) {
-            return Vec::new();
-        }
-        let records = if inputs.is_final { self.take_records(members) } else { Vec::new() };
-        self.notice = if inputs.is_known { self.describe(members) } else { None };
+        let is_new = self.compared.replace(inputs) != Some(inputs);
+        let records = if is_new && inputs.is_final { self.take_records(members) } else { Vec::new() };
+        let is_member = members.lines().contains_key(&self.settings.server);
+        let outdated = (inputs.is_final && is_member).then(|| self.describe_files(members, file)).flatten();
+        self.outdated_since = outdated.as_ref().map(|_| self.outdated_since.unwrap_or(now));
+        let has_lasted = self.outdated_since.is_some_and(|since| now.since(since) >= REWRITE_MS);
+        let warning = || self.describe(members).map(|text| LinesNotice { text, is_trouble: false });
+        self.notice = outdated.filter(|_| has_lasted).or_else(|| warning().filter(|_| inputs.is_known));
         records
+    }
+
+    /// Describes files that have other voters than the membership, or that `reconfig` could not bring up to date.
+    fn describe_files(&mut self, members: &Membership, file: &ServerLines) -> Option<LinesNotice> {
+        let voters =
+            |lines: &ServerLines| BTreeSet::from_iter(lines.iter().filter(|it| it.1.votes()).map(|it| *it.0));
+        let (stored, listed) = (voters(&members.lines()), voters(file));
+        let has_other_voters = *self.first_voters.get_or_insert_with(|| stored.clone()) != stored;
+        let LinesSettings { server, ref lines, follows_edits, .. } = self.settings;
+        if follows_edits {
+            // A readiness probe must not stall the restarts that complete an edit.
+            let is_rolling =
+                self.before_edit.is_some() || self.is_new_disk || file != lines || has_other_voters;
+            let text = self.describe(members).filter(|_| stored != listed && !is_rolling)?;
+            return Some(LinesNotice { text, is_trouble: true });
+        }
+        let ids =
+            |ids: &mut dyn Iterator<Item = &ServerId>| Vec::from_iter(ids.map(ToString::to_string)).join(",");
+        let (unlisted, extra) = (ids(&mut stored.difference(&listed)), ids(&mut listed.difference(&stored)));
+        let missing = list_lines(&missing_lines(members.lines(), server, file));
+        let add = if missing.is_empty() { "add their lines" } else { &format!("add these lines: {missing}") };
+        let text = match (unlisted.is_empty(), extra.is_empty()) {
+            (false, _) => format!(
+                "its server.N lines lack voters ({unlisted}) that count toward the quorum; if they are gone, run `ostler reconfig \
+                 --remove {unlisted}`. Otherwise {add}"
+            ),
+            (true, false) => format!(
+                "its server.N lines have voters ({extra}) that have no vote; add them with `ostler reconfig --add`, or correct the \
+                 lines from `ostler config`"
+            ),
+            (true, true) if missing.is_empty() => return None,
+            (true, true) => {
+                format!("its server.N lines are out of date, and its next start uses them; {add}")
+            }
+        };
+        Some(LinesNotice { text, is_trouble: stored != listed })
     }
 
     fn take_records(&mut self, members: &Membership) -> Vec<LinesRecord> {
@@ -218,7 +282,6 @@ impl LinesRecord {
             LinesRecord::Member => paths.set_prospective(false),
             LinesRecord::OnlyMember => paths.mark_only_member(),
             LinesRecord::Conflicts(conflicts) => paths.store_conflicts(conflicts),
-            LinesRecord::Accepted(accepted) => paths.store_accepted_lines(accepted),
         }
     }
 }

@@ -83,7 +83,13 @@ impl DataPaths {
     }
 }
 
-pub(crate) fn format_lines(lines: &ServerLines) -> String {
+/// Formats lines for a message.
+pub fn list_lines(lines: &ServerLines) -> String {
+    let line = |(server, spec): (_, &ServerSpec)| format!("server.{server}={spec}");
+    Vec::from_iter(lines.iter().map(line)).join(" ")
+}
+
+fn format_lines(lines: &ServerLines) -> String {
     lines.iter().map(|(server, spec)| format!("server.{server}={spec}\n")).collect()
 }
 

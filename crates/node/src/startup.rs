@@ -15,7 +15,6 @@ use ostler_storage::{
 use ostler_tree::State;
 use ostler_types::NodeId;
 
-use crate::accepted_lines::ACCEPTED_LINES_FILE;
 use crate::conflicts::CONFLICTS_FILE;
 use crate::files;
 use crate::former_standalone::{ONLY_MEMBER_FILE, RESTORED_FILE};
@@ -280,7 +279,8 @@ impl DataPaths {
                     ONLY_MEMBER_FILE,
                     RESTORED_FILE,
                     CONFLICTS_FILE,
-                    ACCEPTED_LINES_FILE,
+                    // Release 0.7.0 has written this file.
+                    "accepted-lines",
                 ]
                 .contains(&name.as_str())
                     || [HISTORY_FILE, RECENT_HISTORY_FILE, SESSIONS_FILE].contains(&name.as_str())

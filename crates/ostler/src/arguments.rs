@@ -206,7 +206,8 @@ pub(crate) struct ServeOptions {
     /// With a pipe as standard input, the server stops when its parent process exits.
     #[arg(long)]
     pub(crate) stop_on_eof: bool,
-    /// Print the effective settings and notes as JSON, check the keys and passwords that they name, and exit.
+    /// Print the effective settings and notes as JSON, check the keys and passwords that they name, compare the server lines with
+    /// the members of the running server, and exit.
     #[arg(long)]
     pub(crate) print_config: bool,
     /// With --print-config: do not load the key stores, the JAAS file and the quorum secret.

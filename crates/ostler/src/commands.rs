@@ -160,7 +160,8 @@ fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
     }
     match ostler_server::StartFiles::check(&loaded.config) {
         Ok(warning) => {
-            warning.inspect(|warning| eprintln!("ostler: warning: {warning}"));
+            let warnings = warning.into_iter().chain(outdated_lines(&loaded.config));
+            warnings.for_each(|warning| eprintln!("ostler: warning: {warning}"));
             printed
         }
         Err(error) => {
@@ -170,6 +171,24 @@ fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
             Exit::Usage
         }
     }
+}
+
+/// Compares the `server.N` lines with the members of the server that runs with this data, which may be of the previous release.
+fn outdated_lines(config: &config::ServerConfig) -> Option<String> {
+    let (ensemble, data_dir) = (config.ensemble.as_ref()?, &config.data.data_dir);
+    if config.is_standalone() || !data_dir.join(ostler_server::SUBDIRECTORY).is_dir() {
+        return None;
+    }
+    let Ok(members) = ostler_cli::membership::lines_of_running(data_dir) else {
+        return Some("the server.N lines are not compared with the members; run this while the server serves, as its user".to_owned());
+    };
+    let missing = ostler_server::missing_lines(members, ensemble.server_id, &ensemble.servers);
+    (!missing.is_empty()).then(|| {
+        format!(
+            "a start dials only the server.N lines, and they lack addresses of members; unless those are about to move, add these lines: {}",
+            ostler_server::list_lines(&missing)
+        )
+    })
 }
 
 fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOptions) -> Exit {

@@ -7,6 +7,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use ostler_engine::address_book::Place;
+use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -186,14 +188,19 @@ impl Dialer {
                 return Attempt::Failed;
             }
         };
-        self.shared.locate(&connection.hello.from, connection.name.as_ref());
+        if let Err(refusal) = self.shared.check_node_is_unique(&connection.hello) {
+            self.log_failure(&DialError::RefusedByUs { address: connection.address, refusal });
+            return Attempt::Failed;
+        }
+        if !self.found(&connection) {
+            return Attempt::Failed;
+        }
         self.shared.learn_name_default(&connection.hello, is_trusted);
         let uninitialized = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if uninitialized || connection.hello.from.cluster_id.is_none() {
             self.log_success(connection.route);
-            let OutboundConnection { hello, standing, name, .. } = connection;
+            let OutboundConnection { hello, standing, .. } = connection;
             if hello.from.cluster_id.is_none() {
-                self.shared.membership.reached(&hello, name.as_ref());
                 // The linked process has gone, and its successor may be wanted at another address.
                 self.known_good = None;
             }
@@ -203,6 +210,23 @@ impl Dialer {
             return Attempt::HandshakeOnly;
         }
         self.link(connection, macs).await
+    }
+
+    /// Records the process that has answered. Returns false if the table has dropped its address during the dial.
+    fn found(&self, connection: &OutboundConnection) -> bool {
+        let OutboundConnection { hello, name, address, version, .. } = connection;
+        self.shared.locate(&hello.from, name.as_ref());
+        let place = match (name, self.shared.offers.location(&hello.from, address.ip().to_canonical())) {
+            (Some(name), _) => Place::Dialed(name.clone()),
+            (None, Some(Location::Listed)) => Place::ListedHost,
+            (None, _) => Place::Elsewhere,
+        };
+        let is_admitted = self.shared.is_admitted(&hello.from);
+        // An uninitialized server has no links.
+        if is_admitted && self.shared.identity().0.is_some() {
+            self.shared.membership.reached(hello, place, *version);
+        }
+        is_admitted
     }
 
     /// Sends until the link is lost.
@@ -220,12 +244,6 @@ impl Dialer {
             ..
         } = connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
-        if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
-            self.log_failure(&DialError::RefusedByUs { address, refusal });
-            return Attempt::Failed;
-        }
-        self.shared.membership.met(&hello);
-        self.shared.membership.reached(&hello, name.as_ref());
         let name = RefCell::new(name);
         self.missed = None;
         let began = Instant::now();
@@ -244,7 +262,7 @@ impl Dialer {
             end = self.send(&link.queue, stream, macs, (&mut linked, &name), &standing) => Some(end),
             () = self.wait_for_shared_secret(), if is_provisional => None,
             () = self.wait_until_moved() => Some(LinkEnd::Moved),
-            () = self.wait_for_listed_process(&name) => Some(LinkEnd::Moved),
+            () = self.wait_for_new_address(&name) => Some(LinkEnd::Moved),
         };
         drop(link);
         let has_moved = matches!(end, Some(LinkEnd::Moved));
@@ -293,14 +311,12 @@ impl Dialer {
                 return LinkEnd::NotResumed;
             }
             let Ok(confirmed) = next.confirm().await else { return LinkEnd::NotResumed };
-            self.shared.locate(&next.hello.from, next.name.as_ref());
-            if !self.shared.is_admitted(&next.hello.from) {
+            if !self.found(&next) {
                 return LinkEnd::Moved;
             }
             if next.route != peer.route {
                 self.log_success(next.route);
             }
-            self.shared.membership.reached(&next.hello, next.name.as_ref());
             name.replace(next.name);
             (stream, macs, peer.address, peer.route) = (next.stream, confirmed, next.address, next.route);
             self.shared.links.linked.lock().insert(self.server_id, *peer);
@@ -345,7 +361,7 @@ impl Dialer {
             let linked = self.shared.links.linked.lock().get(&self.server_id).copied();
             let Some(linked) = linked.filter(|linked| linked.route == Route::Dialed) else { continue };
             let (target, mut addresses) = (self.target.borrow().clone(), Vec::new());
-            for name in &target.addresses {
+            for name in target.all() {
                 let found = self.shared.resolver.resolve(name).await;
                 addresses.extend(found.into_iter().flat_map(|found| found.addresses));
             }
@@ -359,28 +375,16 @@ impl Dialer {
         }
     }
 
-    /// Waits until another process answers at the server's listed address, while the link has dialed one that is not listed.
-    async fn wait_for_listed_process(&self, name: &RefCell<Option<PeerAddress>>) {
-        let (membership, server_id) = (&self.shared.membership, self.server_id);
-        // A listed address that leads to the linked process too.
-        let mut alias = None;
+    /// Waits until a process answers at one of the server's addresses, while the link has dialed a former one.
+    async fn wait_for_new_address(&self, name: &RefCell<Option<PeerAddress>>) {
         loop {
             tokio::time::sleep(MAX_BACKOFF).await;
-            let is_listed = |address: &PeerAddress| membership.is_listed(server_id, address);
-            if name.borrow().as_ref().is_none_or(is_listed) || alias.as_ref().is_some_and(is_listed) {
-                continue;
-            }
-            let mut target = self.target.borrow().clone();
-            target.addresses.retain(is_listed);
-            let Ok(found) = connect_to_any(&self.shared, &target, None, Purpose::Link).await else {
-                continue;
-            };
-            let linked = self.shared.links.linked.lock().get(&server_id).map(|linked| linked.incarnation);
-            if linked != Some(found.hello.from.incarnation) {
+            let PeerTarget { server_id, addresses, former } = self.target.borrow().clone();
+            let is_former = name.borrow().as_ref().is_some_and(|name| former.contains(name));
+            let target = PeerTarget::new(server_id, addresses);
+            if is_former && connect_to_any(&self.shared, &target, None, Purpose::Link).await.is_ok() {
                 return;
             }
-            membership.reached(&found.hello, found.name.as_ref());
-            alias = found.name;
         }
     }
 
@@ -437,7 +441,7 @@ impl Dialer {
             Ok(_) | Err(DialError::SecretSent { .. }) => self.shared.offers.forget(self.server_id),
             Err(error) if error.is_unreachable() => {
                 let target = self.target.borrow();
-                let addresses = target.addresses.iter().flat_map(|name| self.shared.resolver.last(name));
+                let addresses = target.all().flat_map(|name| self.shared.resolver.last(name));
                 self.shared.offers.dial_failed(self.server_id, addresses.collect());
             }
             // A refusal has no proof, so it counts only at the server's address, not on an offered connection.
@@ -449,6 +453,11 @@ impl Dialer {
             {
                 let has_leader = refusal.code != RefusalCode::LeaderlessCluster;
                 self.shared.emit(PeerEvent::OtherCluster { server_id: self.server_id, has_leader });
+            }
+            Err(DialError::RefusedByThem { refusal, .. } | DialError::RefusedByUs { refusal, .. })
+                if refusal.code == RefusalCode::Data =>
+            {
+                self.shared.emit(PeerEvent::Unreachable { reason: refusal.reason.clone() });
             }
             Err(_) => {}
         }
@@ -630,7 +639,7 @@ pub(crate) async fn connect_to_any(
     purpose: Purpose,
 ) -> Result<OutboundConnection, DialError> {
     let mut failed = None;
-    for configured in &target.addresses {
+    for configured in target.all() {
         let found = match shared.resolver.resolve(configured).await {
             Ok(found) => found,
             Err(error) => {
@@ -662,7 +671,7 @@ pub(crate) async fn connect_to_any(
 pub(crate) enum AddressSource {
     /// The address is in the membership.
     Membership,
-    /// A former address, or one that the peer announced itself.
+    /// An address that is only in the table.
     Unverified,
     /// The source of a connection that the peer has offered.
     Offered(Origin),
@@ -699,10 +708,8 @@ async fn greet(
     certificate::check(shared, &stream, address, server_id).await.map_err(refuse)?;
     let mut mine = shared.hello(server_id, purpose);
     let is_initialized = mine.from.cluster_id.is_some();
-    if let Some(name) = name.filter(|_| is_initialized) {
-        mine.from
-            .members
-            .insert_str(0, &ostler_node::dial_text(name, shared.membership.is_listed(server_id, name)));
+    if is_initialized && name.is_some_and(|name| shared.membership.is_listed(server_id, name)) {
+        mine.from.members.insert_str(0, &format!("{},", ostler_node::LISTED_ITEM));
     }
     let mut sent = Greeting::Hello(mine.clone()).encode();
     let secrets = shared.trust.secrets();
@@ -743,7 +750,7 @@ async fn greet(
     } else {
         shared.trust.admit_unproven(&mine, &hello, shown.as_ref()).map_err(refuse)?;
     }
-    if is_initialized && hello.from.cluster_id.is_some() {
+    if is_initialized {
         shared.membership.check_answer(&hello, name).map_err(refuse)?;
     }
     shared.standing(&hello).map_err(refuse)?;

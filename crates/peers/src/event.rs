@@ -55,7 +55,7 @@ pub enum PeerEvent {
         /// The cause and the remedy.
         reason: String,
     },
-    /// A peer cannot dial this server, and refuses the connections that it offers. Repeats twice a second.
+    /// A peer cannot dial this server and refuses its offers, or one of the two refuses the data of the other. Repeats twice a second.
     Unreachable {
         /// The cause and the remedy.
         reason: String,

@@ -29,6 +29,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// A command from the handle to the peer thread.
 pub enum Command {
     Targets(Vec<PeerTarget>),
+    Redial(ServerId),
     Myself(Myself),
     Members(String),
     Listen(Vec<ListenAddress>),
@@ -56,9 +57,10 @@ pub async fn run(
                 // A removed server reconnects and then learns its new status.
                 let wanted = |server| targets.iter().any(|target| target.server_id == server);
                 shared.connected.borrow_mut().keep(wanted);
-                shared.resolver.keep(|name| targets.iter().any(|target| target.addresses.contains(name)));
+                shared.resolver.keep(|name| targets.iter().any(|target| target.has(name)));
                 dialers.set(targets);
             }
+            Command::Redial(server_id) => dialers.redial(server_id),
             Command::Myself(myself) => {
                 let changed = myself.identity() != shared.identity();
                 let joined = myself.cluster_id.filter(|_| shared.myself.borrow().cluster_id.is_none());
@@ -147,6 +149,13 @@ impl Dialers {
         self.shared.dialer_wakers.borrow_mut().remove(&server_id);
         self.shared.offers.forget(server_id);
         self.shared.links.set_one_way(server_id, false);
+    }
+
+    fn redial(&mut self, server_id: ServerId) {
+        if let Some(dialing) = self.running.remove(&server_id) {
+            self.stop(server_id, &dialing);
+            self.dial(dialing.target.borrow().clone());
+        }
     }
 
     fn restart(&mut self) {

@@ -127,6 +127,11 @@ impl Peers {
         self.command(Command::Targets(targets));
     }
 
+    /// Ends the links with a server, so that new handshakes judge it again.
+    pub fn redial(&self, server_id: ServerId) {
+        self.command(Command::Redial(server_id));
+    }
+
     /// Changes this server's identity. A new cluster or node id re-establishes all connections.
     ///
     /// # Panics

@@ -135,7 +135,7 @@ pub(crate) enum LinkEnd {
     Overflow,
     #[error("the connection stalled, and the link cannot continue on a new one")]
     NotResumed,
-    #[error("the server has moved to another host")]
+    #[error("the server answers at another address")]
     Moved,
     #[error("this server is shutting down")]
     Stopped,

@@ -6,32 +6,22 @@
 
 use std::net::IpAddr;
 
-use ostler_engine::identity::Location;
 use ostler_types::ServerId;
 use tokio::time::timeout;
 
 use crate::PeerAddress;
 use crate::handshake::HANDSHAKE_TIMEOUT;
-use crate::hello::{Identity, Myself, Refusal, RefusalCode};
-use crate::shared::Shared;
-
-/// The process that has last answered the dialer of a server.
-pub(crate) struct Located {
-    process: (u64, Identity),
-    /// `None` if it has offered the connection.
-    pub(crate) address: Option<PeerAddress>,
-}
+use crate::hello::{Myself, Refusal, RefusalCode};
+use crate::shared::{Located, Shared};
 
 impl Shared {
     /// Whether a link may carry the messages of this process (invariant 4e). Nothing that the process has stated is a reason to admit it.
     pub(crate) fn is_admitted(&self, peer: &Myself) -> bool {
         let (located, targets) = (self.located.borrow(), self.targets.borrow());
-        let is_found =
-            located.get(&peer.server_id).zip(targets.get(&peer.server_id)).is_some_and(|(found, target)| {
-                found.process == (peer.incarnation, peer.identity())
-                    && found.address.as_ref().is_none_or(|address| target.has(address))
-            });
-        is_found || self.membership.admits(peer.server_id, Location::Unknown)
+        located.get(&peer.server_id).zip(targets.get(&peer.server_id)).is_some_and(|(found, target)| {
+            found.process == (peer.incarnation, peer.identity())
+                && found.address.as_ref().is_none_or(|it| target.has(it))
+        })
     }
 
     /// Records the process that has answered a server's dialer, and closes a link that is no longer admitted.
@@ -100,6 +90,7 @@ impl Shared {
 mod tests {
     use std::sync::Arc;
 
+    use ostler_engine::identity::Location;
     use tokio::sync::oneshot;
     use tokio::task::{LocalSet, yield_now};
 

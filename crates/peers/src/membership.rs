@@ -1,5 +1,6 @@
 //! Addresses of other servers, and the membership information that the transport needs.
 
+use ostler_engine::address_book::Place;
 pub use ostler_engine::address_book::QuorumAddress as PeerAddress;
 use ostler_engine::identity::Location;
 use ostler_types::ServerId;
@@ -14,25 +15,34 @@ pub struct PeerTarget {
     pub server_id: ServerId,
     /// The server's quorum addresses, tried in this order.
     pub addresses: Vec<PeerAddress>,
+    /// The addresses that it is about to leave. They are tried last, and a link leaves them as soon as another one answers.
+    pub former: Vec<PeerAddress>,
 }
 
 impl PeerTarget {
+    pub fn new(server_id: ServerId, addresses: Vec<PeerAddress>) -> PeerTarget {
+        PeerTarget { server_id, addresses, former: Vec::new() }
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &PeerAddress> {
+        self.addresses.iter().chain(&self.former)
+    }
+
     pub(crate) fn has(&self, address: &PeerAddress) -> bool {
-        self.addresses.contains(address)
+        self.all().any(|it| it == address)
     }
 }
 
 /// Provides membership information. Called on the peer thread for each connection, so it must not block.
 pub trait KnownServers: Send + Sync {
     /// Returns the membership status of the sender of `hello`. Called only if this server has a cluster and the sender
-    /// has the same one or none. Every status admits the sender: a lagging server learns of new members only by
-    /// receiving from them.
+    /// has the same one or none. No status admits its messages.
     ///
     /// # Errors
     /// The sender must be refused.
     fn standing(&self, hello: &Hello) -> Result<PeerStatus, Refusal>;
 
-    /// Checks the answer of a server of this cluster, before its [standing](Self::standing). `address` is `None` for an offered
+    /// Checks the answer of a server of this cluster, or of an empty one, before its [standing](Self::standing). `address` is `None` for an offered
     /// connection.
     ///
     /// # Errors
@@ -41,12 +51,12 @@ pub trait KnownServers: Send + Sync {
         Ok(())
     }
 
-    /// Called when a trusted server of this cluster has completed the handshake.
+    /// Called when an authenticated server of this cluster has dialed this one, whether or not it is read.
     fn met(&self, _hello: &Hello) {}
 
     /// Called when an outbound link is established, when its process is found at another address, and when an uninitialized server
     /// answers.
-    fn reached(&self, _hello: &Hello, _address: Option<&PeerAddress>) {}
+    fn reached(&self, _hello: &Hello, _place: Place, _version: u16) {}
 
     /// Called when an outbound link has ended.
     fn lost(&self, _server_id: ServerId) {}
@@ -54,7 +64,7 @@ pub trait KnownServers: Send + Sync {
     /// Called before the first frame of an inbound link is read.
     fn called(&self, _hello: &Hello) {}
 
-    /// Returns whether a process at this location may act as the server.
+    /// Returns whether a process that offers a connection from this location may act as the server.
     fn admits(&self, _server_id: ServerId, _location: Location) -> bool {
         true
     }
@@ -79,7 +89,7 @@ pub trait KnownServers: Send + Sync {
         false
     }
 
-    /// Returns whether the trusted membership has this address for the server. A process there replaces one at any other address.
+    /// Returns whether this address is the server's in a membership whose addresses are known to be in use.
     fn is_listed(&self, _server_id: ServerId, _address: &PeerAddress) -> bool {
         false
     }

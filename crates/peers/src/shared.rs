@@ -18,7 +18,6 @@ use tokio::task::spawn_local;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use crate::inbound_links::InboundLinks;
 use crate::links::Links;
-use crate::located::Located;
 use crate::offers::Offers;
 use crate::request_connection::RequestConnection;
 use crate::resolver::Resolver;
@@ -57,6 +56,13 @@ pub(crate) enum Subject {
 
 /// Handler for requests. Runs on a blocking thread, and may be called concurrently.
 pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
+
+/// The process that has last answered the dialer of a server.
+pub(crate) struct Located {
+    pub(crate) process: (u64, Identity),
+    /// `None` if it has offered the connection.
+    pub(crate) address: Option<PeerAddress>,
+}
 
 /// State shared by the tasks. Confined to the peer thread.
 pub struct Shared {

@@ -152,7 +152,7 @@ impl Server {
 
 pub fn target(server_id: u8, address: SocketAddr) -> PeerTarget {
     let address = PeerAddress { host: address.ip().to_string(), port: address.port() };
-    PeerTarget { server_id: server_id.into(), addresses: vec![address] }
+    PeerTarget::new(server_id.into(), vec![address])
 }
 
 /// Two servers with links both ways.

@@ -71,6 +71,11 @@ impl PeerMessage {
         number.first_chunk().copied().map(u64::from_be_bytes)
     }
 
+    /// Whether this answers the recipient's entries or heartbeat. A learner sends no other messages.
+    pub fn is_acknowledgement(&self) -> bool {
+        matches!(self.0.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse)
+    }
+
     /// Whether an encoded message carries a part of the log, or must stay behind those that do.
     pub fn is_bulk(encoded: &[u8]) -> bool {
         use MessageType::{MsgAppend, MsgSnapshot, MsgTimeoutNow};

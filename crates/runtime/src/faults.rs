@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ostler_diagnosis::events::{Burst, BurstKind};
 use ostler_engine::TransferReason;
+use ostler_node::LinesNotice;
 use ostler_types::{ServerId, Term};
 use parking_lot::Mutex;
 
@@ -27,8 +28,8 @@ pub struct Faults {
     bursts: Mutex<Vec<Burst>>,
     refusing: Mutex<BTreeSet<ServerId>>,
     transfers: Mutex<Vec<Transfer>>,
-    lines: Mutex<Option<String>>,
-    isolation: Mutex<Option<&'static str>>,
+    lines: Mutex<Option<LinesNotice>>,
+    isolation: Mutex<Option<String>>,
     /// A peer does not find this server at its address.
     pub(crate) refused: RecentRefusal,
     /// This server does not find a peer at its address.
@@ -91,31 +92,27 @@ impl Faults {
     }
 
     /// Returns whether the notice has changed.
-    pub(crate) fn set_lines_notice(&self, notice: Option<&str>) -> bool {
-        std::mem::replace(&mut *self.lines.lock(), notice.map(str::to_owned)).as_deref() != notice
+    pub(crate) fn set_lines_notice(&self, notice: Option<&LinesNotice>) -> bool {
+        std::mem::replace(&mut *self.lines.lock(), notice.cloned()).as_ref() != notice
     }
 
-    /// Returns the warning that the `server.N` lines differ from the membership.
-    pub fn lines_notice(&self) -> Option<String> {
-        self.lines.lock().clone().or_else(|| self.isolation.lock().map(str::to_owned))
+    /// Returns the most important problem with the `server.N` lines: a difference from the membership, or a process that is not at the address of
+    /// its server.
+    pub fn lines_notice(&self) -> Option<LinesNotice> {
+        let (lines, warning) = (self.lines.lock().clone(), |text| LinesNotice { text, is_trouble: false });
+        let of_process = || self.refused.get().or_else(|| self.misplaced.get()).map(warning);
+        let trouble = lines.clone().filter(|notice| notice.is_trouble);
+        trouble.or_else(of_process).or(lines).or_else(|| self.isolation.lock().clone().map(warning))
     }
 
     /// Returns whether the reason has changed.
-    pub(crate) fn set_isolation(&self, reason: Option<&'static str>) -> bool {
-        std::mem::replace(&mut *self.isolation.lock(), reason) != reason
+    pub(crate) fn set_isolation(&self, reason: Option<&String>) -> bool {
+        std::mem::replace(&mut *self.isolation.lock(), reason.cloned()).as_ref() != reason
     }
 
     /// Returns the cause and the remedy if this server and its members are not where they expect each other.
     pub fn isolation(&self) -> Option<String> {
-        self.refused
-            .get()
-            .or_else(|| self.other_cluster.get())
-            .or_else(|| self.isolation.lock().map(str::to_owned))
-    }
-
-    /// Returns the warning that a process, this one or a peer, is not at the address of its server.
-    pub fn address_notice(&self) -> Option<String> {
-        self.refused.get().or_else(|| self.misplaced.get())
+        self.refused.get().or_else(|| self.other_cluster.get()).or_else(|| self.isolation.lock().clone())
     }
 
     /// Returns the peers whose processes have exited.

@@ -20,6 +20,7 @@ pub use ostler_datadir::offline::{
     restore_snapshot, verify_snapshot,
 };
 pub use ostler_datadir::recovery::RecoveryError;
+pub use ostler_node::list_lines;
 pub use ostler_peers as peers;
 pub use ostler_platform::logging;
 pub use ostler_platform::open_files::raise_descriptor_limit;
@@ -33,6 +34,8 @@ pub use ostler_runtime::client_io::logins::{LoginsError, missing_client_environm
 pub use ostler_runtime::limits::memory::{
     Shortage, allocator_environment, guard_command, restrict_huge_pages,
 };
+pub use ostler_storage::SUBDIRECTORY;
+pub use ostler_tree::missing_lines;
 pub use quit_signal::log_state_on_quit;
 pub use run::{forbid_core_dumps, run, stop_when_input_ends};
 pub use server::{Reserved, Server, StartError};

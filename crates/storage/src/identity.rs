@@ -69,6 +69,11 @@ impl Identity {
         let bits = TAG_BITS + AUTHORS_TAG_BITS;
         if deployment == 0 { self.cluster_id } else { deployment << bits | (self.cluster_id % (1 << bits)) }
     }
+
+    /// Returns the id of a deployment that keeps the cluster's first folder of backups.
+    pub fn first_deployment(self) -> u64 {
+        (self.cluster_id >> (TAG_BITS + AUTHORS_TAG_BITS)).max(1)
+    }
 }
 
 fn has_tag(cluster_id: u64) -> bool {

@@ -92,7 +92,8 @@ pub use incremental_apply::Totals;
 pub use keeper::{KeeperOperation, KeeperResult, MAX_UNDOABLE_REMOVALS};
 pub use membership::{
     Deployment, LinesDifference, Member, Membership, MembershipChange, PendingChange, PendingReconfig,
-    ReconfigRequest, ServerLines, Slots, Step, has_address, is_placeholder, placeholder,
+    ReconfigRequest, ServerLines, Slots, Step, has_address, is_moved, is_placeholder, missing_lines,
+    placeholder,
 };
 pub use merge_sort::MergeSort;
 pub use outcome::{

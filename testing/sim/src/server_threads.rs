@@ -212,7 +212,7 @@ impl World {
                 process.rejoin.peer_in_same_cluster(id.into());
                 core.link_up(node, id.into(), PEER_VERSION, now);
                 if let Some(index) = not_member {
-                    core.handle_not_member(index);
+                    core.handle_not_member(node, index);
                 }
             }
             CoreMessage::LinkDown { peer } => {

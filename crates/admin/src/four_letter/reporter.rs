@@ -15,7 +15,7 @@ use super::text_stream::TextStream;
 use crate::demand::{Demand, refusal};
 use crate::four_letter;
 use crate::handle::ServerHandle;
-use crate::health::notes::{lines_notice, server_report};
+use crate::health::notes::{lines_note, server_report};
 use crate::health::unavailability::Unavailability;
 use crate::state_reader::QueryError;
 use crate::watch_scan::{self, Workers};
@@ -162,7 +162,7 @@ impl Reporter {
         let trouble = metrics.trouble().map(|trouble| trouble.note().reason());
         trouble
             .into_iter()
-            .chain(lines_notice(metrics))
+            .chain(lines_note(metrics).map(|note| note.reason()))
             .filter(|other| *other != reason)
             .fold(reason.to_string(), |all, note| format!("{all}. Also, {note}"))
     }

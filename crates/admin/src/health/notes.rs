@@ -55,7 +55,7 @@ fn notes(metrics: &Metrics) -> Vec<Note> {
         )
     });
     notes.extend(noted(Kind::WeakQuorum, survival::weakness(metrics)));
-    notes.extend(noted(Kind::ServerLines, lines_notice(metrics)));
+    notes.extend(lines_note(metrics));
     notes.extend(metrics.service().missing_levels.as_ref().map(feature_levels::note));
     notes.extend(placement_notes(metrics));
     notes.extend(set_aside(metrics));
@@ -88,9 +88,10 @@ fn set_aside(metrics: &Metrics) -> Option<Note> {
     ))
 }
 
-pub(crate) fn lines_notice(metrics: &Metrics) -> Option<Reason> {
-    let faults = metrics.sources.resources.faults();
-    faults.address_notice().or_else(|| faults.lines_notice()).map(Reason::parse)
+pub(crate) fn lines_note(metrics: &Metrics) -> Option<Note> {
+    let notice = metrics.sources.resources.faults().lines_notice()?;
+    let note = Note::of(Kind::ServerLines, Reason::parse(notice.text));
+    Some(if notice.is_trouble { Note { class: Class::Trouble, ..note } } else { note })
 }
 
 pub(crate) fn low_memory(metrics: &Metrics) -> Option<Note> {

@@ -19,7 +19,7 @@ use serde::Serialize;
 use super::member_status::MemberStatus;
 use super::notes::{MIN_LOST_SESSIONS, RECENT_MINUTES};
 use super::quorum_contact::MissingVoters;
-use super::unavailability::REMOVED;
+use super::unavailability::removal;
 use crate::handle::ServerHandle;
 use crate::metrics::rounded;
 use crate::peer_query::{Failure, PeerQuery, others, query_each};
@@ -307,7 +307,7 @@ fn disconnect_frozen(statuses: &mut [MemberStatus], late: &[i64]) {
 fn why_not_serving(status: &MemberStatus, voters: &[i64], late: &[i64]) -> Option<Reason> {
     let is_reachable = |id| id == status.server || status.connected.contains(&id) && !late.contains(&id);
     match MissingVoters::among(voters, is_reachable) {
-        _ if status.is_removed => Some(Reason::new(REMOVED, "")),
+        _ if status.is_removed => Some(removal()),
         Some(missing) if !status.is_expanding => Some(missing.reason()),
         _ => status.reason.clone(),
     }

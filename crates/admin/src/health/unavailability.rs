@@ -8,7 +8,14 @@ use super::quorum_contact::MissingVoters;
 use crate::handle::ServerHandle;
 use crate::metrics::Trouble;
 
-pub(crate) const REMOVED: &str = "it has been removed from the ensemble";
+const REMOVED: &str = "it has been removed from the ensemble";
+
+pub(crate) fn removal() -> Reason {
+    Reason::new(
+        REMOVED,
+        "stop it, or add it again. If a newer disk has taken the place of this one, use that disk or an empty one",
+    )
+}
 
 pub(crate) struct Unavailability {
     pub(crate) reason: Reason,
@@ -58,7 +65,7 @@ impl Unavailability {
             (reason, state.to_owned())
         };
         let (reason, summary) = if status.removed {
-            (Reason::new(REMOVED, ""), REMOVED.to_owned())
+            (removal(), REMOVED.to_owned())
         } else if status.diverged {
             let summary = "its data differs from that of the other servers";
             (Reason::new(summary, "see its log"), summary.to_owned())

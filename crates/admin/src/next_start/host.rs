@@ -9,7 +9,6 @@ use ostler_config::{ListenAddress, MemoryLimit, ServerConfig};
 use ostler_datadir::autocreate;
 use ostler_datadir::recovery::{RecoveryError, directories};
 use ostler_diagnosis::health::reason::Reason;
-use ostler_engine::address_book::agrees_with;
 use ostler_engine::identity::share_address;
 use ostler_platform::listen::{self, PortUse};
 use ostler_runtime::limits::memory::{LimitSource, MemoryUsage, limit_at_start};
@@ -35,12 +34,12 @@ pub(super) fn check_membership(server: &ServerHandle, next: &ServerConfig) -> Re
     }
 }
 
-/// Returns the reason why edited server lines would cut this server off. If they give members other addresses, only they are dialed at
-/// first, and a majority must answer.
+/// Returns the reason why the server lines would cut this server off. A start dials only them, and a majority must answer.
 pub(super) fn lines_conflict(server: &ServerHandle, next: &ServerConfig) -> Option<Reason> {
     let (own, file, membership) =
         (server.recorder.server(), &next.ensemble.as_ref()?.servers, server.state.membership());
-    if *file == server.config.ensemble.as_ref()?.servers || agrees_with(&membership, own, file) {
+    // Without `reconfig`, the server dials these lines now, although they may be other names than the stored ones.
+    if !next.reconfig_enabled && *file == server.config.ensemble.as_ref()?.servers {
         return None;
     }
     let members = membership.lines();

@@ -114,6 +114,11 @@ impl TargetArgs {
 }
 
 impl Target {
+    /// Returns the server on this machine that has this dataDir.
+    pub(crate) fn of_data_dir(data_dir: PathBuf) -> Target {
+        Target { lists: Vec::new(), data_dir: Some(data_dir), access: Access::default() }
+    }
+
     fn given(&self) -> impl Iterator<Item = &NamedServer> {
         self.lists.iter().flat_map(|list| &list.servers)
     }

@@ -36,6 +36,10 @@ impl Ensemble {
         if servers.is_empty() { Err(MembershipError::NoEnsemble) } else { Ok(Ensemble { servers, version }) }
     }
 
+    pub(super) fn into_lines(self) -> BTreeMap<ServerId, ServerSpec> {
+        self.servers.into_iter().filter_map(|(id, line)| Some((ServerId::new(id)?, line))).collect()
+    }
+
     pub(super) fn version(&self) -> Zxid {
         self.version
     }

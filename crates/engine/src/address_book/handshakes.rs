@@ -1,11 +1,12 @@
-//! Decides which peers are refused, and which callers are dialed back.
+//! Decides which peers are refused, and records the outcomes of handshakes.
 
-use ostler_tree::{ServerLines, State, has_address};
+use ostler_tree::{ServerLines, State, has_address, is_placeholder};
+use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
-use ostler_types::{ServerId, Zxid};
+use ostler_types::quorum::Quorum;
 
-use super::{AddressBook, Announcement, Introduction, QuorumAddress};
-use crate::identity::{self, Conflict};
+use super::{AddressBook, Introduction, Place, QuorumAddress};
+use crate::identity::{self, Conflict, Location, share_address};
 
 /// The reason for refusing a peer of the same cluster. Both sides keep their data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub enum Objection {
     OtherHistory,
     /// The member has moved away from this address, and the process there has missed that.
     FormerHost(QuorumAddress),
+    /// The process has answered at an address that an edit has taken from its server.
+    EditedLine(QuorumAddress),
 }
 
 impl AddressBook {
@@ -24,6 +27,7 @@ impl AddressBook {
     /// # Errors
     /// The peer must be refused.
     pub fn check_peer(&mut self, peer: &Introduction, state: &State) -> Result<(), Objection> {
+        self.observe(state.membership());
         if self.is_outdated_by(peer, state) {
             // Any other caller may be a copy with a wrong line.
             return Err(if peer.is_listed {
@@ -32,17 +36,11 @@ impl AddressBook {
                 Objection::OtherHistory
             });
         }
-        let (ours, theirs) = (state.membership().deployment, peer.deployment);
-        // This server has applied the entry of the peer's relocation, and has found another.
-        if ours != theirs && ours.since <= theirs.since && theirs.since <= state.applied_index() {
-            self.has_other_history = true;
-            return Err(Objection::OtherHistory);
-        }
-        Ok(())
+        self.objection(peer, None, state).map_or(Ok(()), Err)
     }
 
-    /// Checks the answer of a server of this cluster, before [`check_peer`](Self::check_peer). `address` is `None` if the peer has offered
-    /// the connection.
+    /// Checks the answer of a server of this cluster, or of an empty one, before [`check_peer`](Self::check_peer). `address` is `None` if the
+    /// peer has offered the connection.
     ///
     /// # Errors
     /// The peer must be refused.
@@ -52,26 +50,89 @@ impl AddressBook {
         address: Option<&QuorumAddress>,
         state: &State,
     ) -> Result<(), Objection> {
-        if self.is_outdated_by(peer, state) {
+        if let Some(address) =
+            address.filter(|it| self.table.drop_successor(peer.server, it, peer.incarnation))
+        {
+            self.changed();
+            return Err(Objection::EditedLine(address.clone()));
+        }
+        if self.is_outdated_by(peer, state) && self.table.has(peer.server) {
             return Err(self.yield_to(peer, self.conflict_with(peer)));
         }
-        address
-            .filter(|it| self.is_former_host(peer, it))
-            .cloned()
-            .map_or(Ok(()), |it| Err(Objection::FormerHost(it)))
+        self.objection(peer, address, state).map_or(Ok(()), Err)
+    }
+
+    /// Returns the servers whose links must end, because this one has learned what a handshake would refuse them for.
+    pub fn outdated_links(&self, state: &State) -> Vec<ServerId> {
+        let is_outdated = |(peer, place): &(&Introduction, &Place)| {
+            **place == Place::Elsewhere && !self.admits(peer.server, Location::Elsewhere)
+                || self.objection(peer, self.links.dialed(peer.server), state).is_some()
+        };
+        self.links.up().filter(is_outdated).map(|(peer, _)| peer.server).collect()
+    }
+
+    fn objection(
+        &self,
+        peer: &Introduction,
+        dialed: Option<&QuorumAddress>,
+        state: &State,
+    ) -> Option<Objection> {
+        let (ours, theirs) = (self.stored.deployment(), peer.deployment);
+        // This server has applied the entry of the peer's relocation, and has found another.
+        let has_other_entry = ours.since <= theirs.since && theirs.since <= state.applied_index();
+        // The peer has relocated, and would win an election with a log that lacks this server's relocation.
+        let (last_index, last_term) = peer.last_entry;
+        let has_other_term = theirs.id != 0 && last_index < ours.since && last_term > state.applied_term();
+        if ours != theirs && (has_other_entry || has_other_term) {
+            return Some(Objection::OtherHistory);
+        }
+        let listed = self.addresses(peer.server);
+        let mut addresses = dialed.into_iter().chain(listed.iter().filter(|_| dialed.is_none()));
+        addresses.find(|it| self.is_left_behind(peer, it, state)).cloned().map(Objection::FormerHost)
+    }
+
+    /// Whether the peer is a disk that its member has left behind at this address. With a server whose file is outdated, it could form a
+    /// second majority.
+    fn is_left_behind(&self, peer: &Introduction, address: &QuorumAddress, state: &State) -> bool {
+        let stored = &self.stored;
+        let (Some(present), Some(own), Some(claim)) =
+            (stored.lines.get(&peer.server), stored.lines.get(&self.own), peer.claim)
+        else {
+            return false;
+        };
+        // If this server is not at its stored address either, the whole ensemble has moved.
+        if [&self.file, &peer.lines]
+            .iter()
+            .all(|it| it.get(&self.own).is_none_or(|it| !share_address(it, own)))
+        {
+            return false;
+        }
+        // A server that starts during a move may have missed its end. The voters that stay can decide without the others.
+        let is_moving = !self.has_followed()
+            && stored.leaves(peer.server).is_some()
+            && Quorum::holds(&stored.voters, |&server| stored.leaves(server).is_none());
+        let ours = if is_moving { &stored.pending[&peer.server] } else { present };
+        let has_missed_move = peer.stored_line.as_ref().is_some_and(|line| address.is_in(line))
+            && (is_moving || claim.version < stored.version());
+        let has_missed_boot = peer.boot.map(|boot| boot < crate::last_boot(peer.server, state, &[]));
+        if has_address(ours) {
+            !address.has_host_of(ours) && (has_missed_move || has_missed_boot == Some(true))
+        } else {
+            // A leader has found the member at no line. The move may have been called off before it has run elsewhere.
+            is_placeholder(ours) && has_missed_move && has_missed_boot != Some(false)
+        }
     }
 
     fn is_outdated_by(&self, peer: &Introduction, state: &State) -> bool {
-        let Some((own, claim)) = self.sole_voter.zip(peer.claim) else { return false };
+        let Some((own, claim)) = self.policy.sole_voter.zip(peer.claim) else { return false };
         own.is_outdated(state, (peer.server, peer.node), (claim, peer.deployment))
     }
 
     /// Judges a server that has answered this only voter with a later membership. Unless both are in one deployment, a wrong line
     /// may have led there, and its correction must end the conflict.
     fn conflict_with(&self, peer: &Introduction) -> Conflict {
-        let is_own =
-            |line: &ServerSpec| has_address(line) && identity::share_address(line, &self.file[&self.own]);
-        let is_together = self.is_trusted() && peer.deployment == self.stored.deployment()
+        let is_own = |line: &ServerSpec| has_address(line) && share_address(line, &self.file[&self.own]);
+        let is_together = self.is_at_home() && peer.deployment == self.stored.deployment()
             || peer.lines.get(&self.own).is_some_and(is_own);
         if is_together { Conflict::NewerMembership } else { Conflict::OtherDeployment }
     }
@@ -86,23 +147,20 @@ impl AddressBook {
         std::mem::take(&mut self.conflicts)
     }
 
-    /// Whether this server has refused one that has relocated without it.
-    pub fn has_other_history(&self) -> bool {
-        self.has_other_history
+    /// Whether a process that offers a connection from this location may act as the server.
+    pub fn admits(&self, server: ServerId, location: Location) -> bool {
+        let line = self.followed.lines_of(server).last().or(self.table.get(server));
+        let has_no_vote = line.is_some_and(|line| !line.votes());
+        identity::admits(location, has_no_vote || self.policy.from_any_address.contains(&server))
     }
 
-    /// Records an outbound link. `address` is `None` if the peer has offered the connection.
-    pub fn reached(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
-        let is_offered = address.is_none();
-        self.links.answered(peer, address.clone());
-        if let Some(address) = address.or_else(|| self.targets.get(&peer.server)?.first().cloned()) {
-            self.links.reached(peer, address, is_offered);
+    /// Records the process that has answered for a server. Unless it is uninitialized, a link of this protocol `version` is up.
+    pub fn reached(&mut self, peer: Introduction, place: Place, version: u16) {
+        if let Place::Dialed(address) = &place {
+            self.table.found(peer.server, Some(address));
+            self.is_stale |= self.links.place(peer.server) != Some(&place);
         }
-    }
-
-    /// Records the answer of an empty server, like [`reached`](Self::reached).
-    pub fn reached_empty(&mut self, peer: &Introduction, address: Option<QuorumAddress>) {
-        self.links.answered(peer, address);
+        self.links.answered(peer, place, version);
     }
 
     /// Records an inbound link from the process that was reached.
@@ -115,52 +173,30 @@ impl AddressBook {
         self.links.lost(server);
     }
 
-    /// Forgets the announcement of a process that has exited. The server announces itself again after a restart.
+    /// Forgets a prospective member that has exited. It announces itself again after a restart.
     pub fn exited(&mut self, server: ServerId) {
-        self.is_stale |= self.announced.remove(&server).is_some();
+        self.is_stale |= self.prospects.remove(&server).is_some();
     }
 
-    /// Handles the handshake of a server of this cluster. Its own address is dialed only if it is a prospective member.
+    /// Handles a caller of this cluster. It is dialed back as a [guest](Self::is_guest) if it is no member, and its other lines are the table's.
     pub fn met(&mut self, peer: &Introduction) {
-        let Some(line) = peer.own_line().filter(|line| peer.server != self.own && has_address(line)) else {
-            return;
-        };
-        let addresses = Vec::from_iter(QuorumAddress::all(line));
-        let dialed = self.targets.get(&peer.server);
-        let is_dialed = dialed.is_some_and(|dialed| addresses.iter().all(|it| dialed.contains(it)));
-        if !is_dialed && self.is_prospect(peer) {
-            let version = peer.claim.map(|claim| claim.version);
-            self.announced.insert(peer.server, Announcement { addresses, version });
-            self.is_stale = true;
-        }
-    }
-
-    /// Whether a caller is a learner that waits for its `reconfig`. It gets the log, and has no vote.
-    fn is_prospect(&self, peer: &Introduction) -> bool {
-        self.is_trusted()
+        let Some(line) = peer.own_line().filter(|line| has_address(line)) else { return };
+        let (same, moved) = identity::compare(&peer.lines, self.table.lines());
+        let is_prospect = self.policy.admits_prospects
+            && !self.table.has(peer.server)
             && !self.stored.has(peer.server)
-            && self.stored.membership.learners.contains(&peer.node)
             && peer.claim.is_some_and(|claim| !claim.is_voter)
+            && moved.iter().all(|&server| server == self.own)
+            && (!same.is_empty() || self.table.lines().len() == 1);
+        if is_prospect && self.links.node(peer.server).is_none() {
+            self.is_stale |= self.prospects.insert(peer.server, line.clone()).as_ref() != Some(line);
+        }
     }
 
     /// Whether a peer with these lines belongs to an ensemble that shares only the address of `dialed` with this one.
     pub fn is_stranger(&self, theirs: &ServerLines, dialed: ServerId) -> bool {
-        let stored = self.is_trusted().then_some(&self.stored.lines);
         // A single line cannot tell another ensemble from the one that has grown out of it.
-        let mut ours = stored.into_iter().chain([&self.file]).filter(|it| it.len() > 1).peekable();
+        let mut ours = [self.table.lines(), &self.file].into_iter().filter(|it| it.len() > 1).peekable();
         ours.peek().is_some() && ours.all(|ours| identity::is_stranger(dialed, theirs.clone(), ours))
-    }
-
-    /// Whether the server that has answered at `address` is what a member has left behind there.
-    fn is_former_host(&self, peer: &Introduction, address: &QuorumAddress) -> bool {
-        let stored = Vec::from_iter(self.stored.addresses(peer.server));
-        let is_older =
-            peer.claim.is_some_and(|it| Zxid::ZERO < it.version && it.version < self.stored.version());
-        self.is_trusted()
-            && peer.is_trusted
-            && is_older
-            && self.stored.lines.get(&peer.server).is_some_and(has_address)
-            && !address.has_host_of(&stored)
-            && peer.own_line().is_some_and(|line| address.is_in(line))
     }
 }

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use ostler_tree::{Deployment, ServerLines};
-use ostler_types::member::{PeerAddress, ServerSpec};
-use ostler_types::{NodeId, ServerId};
+use ostler_types::member::ServerSpec;
+use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::identity::{MembershipClaim, has_quorum_address};
 
@@ -22,27 +22,12 @@ impl QuorumAddress {
         line.addresses.iter().map(|it| QuorumAddress { host: it.host.clone(), port: it.quorum_port })
     }
 
-    /// Reads the form of [`Display`](fmt::Display).
-    pub fn parse(text: &str) -> Option<QuorumAddress> {
-        let (host, port) = text.rsplit_once(':')?;
-        Some(QuorumAddress { host: host.to_owned(), port: port.parse().ok()? })
-    }
-
     pub(super) fn is_in(&self, line: &ServerSpec) -> bool {
         has_quorum_address(line, &self.host, self.port)
     }
 
-    pub(super) fn has_host_of(&self, others: &[QuorumAddress]) -> bool {
-        others.iter().any(|other| other.host.eq_ignore_ascii_case(&self.host))
-    }
-
-    /// Returns `line` with this address as its only one.
-    pub(super) fn replace_in(&self, line: &ServerSpec) -> ServerSpec {
-        let PeerAddress { quorum_port, election_port, .. } = line.addresses[0];
-        // The two ports of a line must differ.
-        let election_port = if election_port == self.port { quorum_port } else { election_port };
-        let address = PeerAddress { host: self.host.clone(), quorum_port: self.port, election_port };
-        ServerSpec { addresses: vec![address], ..line.clone() }
+    pub(super) fn has_host_of(&self, line: &ServerSpec) -> bool {
+        line.addresses.iter().any(|other| other.host.eq_ignore_ascii_case(&self.host))
     }
 }
 
@@ -64,24 +49,20 @@ pub struct Introduction {
     /// `None` from an uninitialized server.
     pub claim: Option<MembershipClaim>,
     pub deployment: Deployment,
-    /// Whether it trusts its stored addresses.
-    pub is_trusted: bool,
-    /// The address that it has dialed. `None` in an answer, and on an offered connection.
-    pub dialed: Option<QuorumAddress>,
-    /// Whether it has dialed an address of its trusted membership.
+    /// Its own line in its membership.
+    pub stored_line: Option<ServerSpec>,
+    /// The last boot of its own that its disk has (invariant 5b). Release 0.7.0 states none.
+    pub boot: Option<u32>,
+    /// The end of its log when the process started.
+    pub last_entry: (LogIndex, Term),
+    /// Whether it knows that its stored addresses are in use.
+    pub is_at_home: bool,
+    /// Whether it knows that, and has dialed one of them.
     pub is_listed: bool,
 }
 
 impl Introduction {
     pub(super) fn own_line(&self) -> Option<&ServerSpec> {
         self.lines.get(&self.server)
-    }
-
-    /// Returns the addresses at which this caller may have reached the server `own`.
-    pub(super) fn addresses_for(&self, own: ServerId) -> Vec<QuorumAddress> {
-        match &self.dialed {
-            Some(address) => vec![address.clone()],
-            None => self.lines.get(&own).into_iter().flat_map(QuorumAddress::all).collect(),
-        }
     }
 }

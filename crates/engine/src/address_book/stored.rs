@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use ostler_tree::{Deployment, Membership, PendingChange, ServerLines, has_address, is_placeholder};
+use ostler_tree::{Deployment, Membership, PendingChange, ServerLines, has_address};
 use ostler_types::member::ServerSpec;
-use ostler_types::{ServerId, Zxid};
+use ostler_types::{LogIndex, ServerId, Zxid};
 
-use super::introduction::QuorumAddress;
 use crate::identity::share_address;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Stored {
     pub(super) membership: Membership,
     pub(super) lines: ServerLines,
     /// The target of a pending reconfig.
-    pending: ServerLines,
+    pub(super) pending: ServerLines,
     /// The servers whose nodes vote.
     pub(super) voters: BTreeSet<ServerId>,
 }
@@ -30,10 +29,6 @@ impl Stored {
         Stored { membership: membership.clone(), lines: membership.lines(), pending, voters }
     }
 
-    pub(super) fn is_of(&self, membership: &Membership) -> bool {
-        self.membership == *membership
-    }
-
     pub(super) fn version(&self) -> Zxid {
         self.membership.version
     }
@@ -42,18 +37,14 @@ impl Stored {
         self.membership.deployment
     }
 
-    /// Returns the present and the pending members. One that is both comes twice.
-    pub(super) fn servers(&self) -> impl Iterator<Item = ServerId> {
-        self.lines.keys().chain(self.pending.keys()).copied()
+    /// Returns the entry that has begun the pending reconfig.
+    pub(super) fn begun(&self) -> Option<LogIndex> {
+        self.membership.pending.as_ref().filter(|_| !self.pending.is_empty()).map(|pending| pending.begun)
     }
 
+    /// Whether a server is a member, or about to be one.
     pub(super) fn has(&self, server: ServerId) -> bool {
-        self.lines_of(server).next().is_some()
-    }
-
-    pub(super) fn has_node(&self, server: ServerId) -> bool {
-        let member = self.membership.slot_of(server).and_then(|slot| self.membership.members.get(&slot));
-        member.is_some_and(|member| member.node.is_some())
+        self.newest(server).is_some()
     }
 
     /// Returns the pending line of a server if that is new, and then its present one.
@@ -62,32 +53,29 @@ impl Stored {
         self.pending.get(&server).filter(|&line| Some(line) != present).into_iter().chain(present)
     }
 
-    pub(super) fn addresses(&self, server: ServerId) -> impl Iterator<Item = QuorumAddress> {
-        self.lines_of(server).filter(|line| !is_placeholder(line)).flat_map(QuorumAddress::all)
+    pub(super) fn newest(&self, server: ServerId) -> Option<&ServerSpec> {
+        self.lines_of(server).next()
     }
 
-    /// Whether the present line of a server has this address, or 0.0.0.0.
-    pub(super) fn may_be_at(&self, server: ServerId, address: &QuorumAddress) -> bool {
-        let line = self.lines.get(&server).or(self.pending.get(&server));
-        line.is_some_and(|line| line.has_wildcard() || address.is_in(line))
+    pub(super) fn newest_lines(&self) -> impl Iterator<Item = (ServerId, &ServerSpec)> {
+        let leaving = self.lines.iter().filter(|(server, _)| !self.pending.contains_key(server));
+        self.pending.iter().chain(leaving).map(|(&server, line)| (server, line))
     }
 
-    /// Whether a line of the server has this address. For a line that is `incomplete`, the one in the file counts too.
-    pub(super) fn leads_to(
-        &self,
-        server: ServerId,
-        address: &QuorumAddress,
-        file: &ServerLines,
-        incomplete: impl Fn(&ServerSpec) -> bool,
-    ) -> bool {
-        let is_in_file = file.get(&server).is_some_and(|line| address.is_in(line));
-        self.lines_of(server).any(|line| address.is_in(line) || is_in_file && incomplete(line))
+    pub(super) fn pending_voters(&self) -> impl Iterator<Item = ServerId> {
+        self.pending.iter().filter(|(_, line)| line.votes()).map(|(&server, _)| server)
     }
 
-    /// Whether the file of the server `own` gives no server another address, and names another one, if there is any.
-    pub(super) fn agrees_with(&self, own: ServerId, file: &ServerLines) -> bool {
-        let mut names_another = self.servers().all(|server| server == own);
-        for (&server, line) in file.iter().filter(|(_, line)| has_address(line)) {
+    /// Returns the present line of a server to which the pending change gives another address.
+    pub(super) fn leaves(&self, server: ServerId) -> Option<&ServerSpec> {
+        let (present, pending) = self.lines.get(&server).zip(self.pending.get(&server))?;
+        (has_address(present) && has_address(pending) && !share_address(present, pending)).then_some(present)
+    }
+
+    /// Whether the lines of the server `own` give no member another address, and name another member, if there is any.
+    pub(super) fn agrees_with(&self, own: ServerId, lines: &ServerLines) -> bool {
+        let mut names_another = self.newest_lines().all(|(server, _)| server == own);
+        for (&server, line) in lines.iter().filter(|(_, line)| has_address(line)) {
             if self.lines_of(server).any(|stored| share_address(stored, line)) {
                 names_another |= server != own;
             } else if self.lines_of(server).any(has_address) {

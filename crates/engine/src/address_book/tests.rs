@@ -1,10 +1,10 @@
-use ostler_tree::{Command, Deployment, Member, State, placeholder};
-use ostler_types::member::{Role, ServerSpec};
-use ostler_types::{NodeId, Term};
+use ostler_tree::{Command, Deployment, Member, PendingChange, State, placeholder};
+use ostler_types::member::Role;
+use ostler_types::{SessionId, Slot, Term};
 
-use super::targets::MAX_ADDRESSES;
 use super::*;
-use crate::identity::{Conflict, MembershipClaim};
+use crate::identity::MembershipClaim;
+use crate::peer::{OLDEST_VERSION, VERSION};
 
 /// One host, with or without a port, for each server from 1 on. `-` is no line, and `?` a placeholder.
 fn lines(hosts: &str) -> ServerLines {
@@ -26,24 +26,43 @@ fn state(hosts: &str) -> State {
     state
 }
 
-/// The book of server 1.
+/// The state after a leader has stored other lines at entry 5.
+fn relocated(from: &str, to: &str) -> State {
+    let mut state = state(from);
+    state.begin_entry(Term(2), LogIndex(5), 0);
+    state.apply(
+        &Command::Relocate { version: state.membership().version, deployment: 9, lines: lines(to) },
+        None,
+    );
+    state
+}
+
+/// The membership during a client's reconfig.
+fn changing(from: &str, to: &str) -> Membership {
+    let mut state = state(from);
+    state.apply(&Command::FollowLines { version: state.membership().version, lines: lines(to) }, None);
+    let mut membership = state.membership().clone();
+    if let PendingChange::Reconfig { id, .. } = &mut membership.pending.as_mut().unwrap().change {
+        id.session = SessionId(1);
+    }
+    membership
+}
+
+/// The book of server 1, with `reconfig`.
 fn book(file: &str, stored: &str) -> AddressBook {
-    let mut book = AddressBook::new(1.into(), lines(file), true, None);
+    let policy = Policy { has_reconfig: true, admits_prospects: true, ..Policy::default() };
+    let mut book = AddressBook::new(1.into(), lines(file), policy);
     book.observe(state(stored).membership());
     book
 }
 
-fn at(host: &str) -> QuorumAddress {
-    QuorumAddress { host: host.into(), port: 1 }
-}
-
 fn targets(book: &mut AddressBook) -> String {
-    book.take_targets();
-    let show = |all: &Vec<QuorumAddress>| Vec::from_iter(all.iter().map(ToString::to_string)).join(",");
-    Vec::from_iter(book.targets.values().map(show)).join(" ").replace(":1", "")
+    book.is_stale = true;
+    let show = |target: &Target| Vec::from_iter(target.all().map(ToString::to_string)).join(",");
+    Vec::from_iter(book.take_targets().unwrap().values().map(show)).join(" ").replace(":1", "")
 }
 
-/// A server with this file and the first membership, which has dialed server 1.
+/// A server with this file and the first membership.
 fn peer(server: u8, file: &str) -> Introduction {
     Introduction {
         server: server.into(),
@@ -52,244 +71,296 @@ fn peer(server: u8, file: &str) -> Introduction {
         lines: lines(file),
         claim: Some(MembershipClaim { version: state("a").membership().version, is_voter: true }),
         deployment: Deployment::default(),
-        is_trusted: false,
-        dialed: QuorumAddress::all(&lines(file)[&1.into()]).next(),
+        stored_line: None,
+        boot: Some(0),
+        last_entry: Default::default(),
+        is_at_home: false,
         is_listed: false,
     }
 }
 
-/// The same with a later membership, which has the address of server 1.
-fn later(peer: Introduction) -> Introduction {
-    let claim = Some(MembershipClaim { version: Zxid(i64::MAX), is_voter: true });
-    Introduction { claim, is_trusted: true, is_listed: true, ..peer }
+fn at(host: &str) -> QuorumAddress {
+    QuorumAddress::all(&lines(host)[&1.into()]).next().unwrap()
 }
 
-fn link(book: &mut AddressBook, peer: Introduction) {
-    book.reached(&peer, QuorumAddress::all(&peer.lines[&peer.server]).next());
-    book.called(peer);
+/// Links a server at its line in the table. Its own table is `table`, and it is linked with the servers `linked`.
+fn link(book: &mut AddressBook, server: u8, table: &str, linked: &[u8]) {
+    let address = QuorumAddress::all(&book.table()[&server.into()]).next().unwrap();
+    book.reached(peer(server, table), Place::Dialed(address), VERSION);
+    book.called(peer(server, table));
+    let (linked, rewritten) =
+        (linked.iter().map(|&it| it.into()).collect(), book.stored.begun().unwrap_or_default());
+    book.record_report(NodeId(server.into()), &TableReport { lines: lines(table), linked, rewritten });
+}
+
+/// Returns the lines that a leader stores, and whether it relocates.
+fn correction(book: &AddressBook) -> Option<(ServerLines, bool)> {
+    book.correction().map(|it| (it.lines, it.deployment.is_none()))
 }
 
 #[test]
-fn a_file_is_trusted_if_it_names_another_member_and_gives_none_another_address() {
-    for file in ["a b c", "A B C", "0.0.0.0 b c", "a b", "a b c d e"] {
-        assert!(book(file, "a b c").is_trusted(), "{file}");
+fn a_start_dials_only_the_file_whatever_the_data_and_the_callers_say() {
+    for (file, dialed) in [("x y", "y"), ("a b", "b"), ("0.0.0.0 b z", "b z"), ("a", "")] {
+        let mut book = book(file, "a b c");
+        let claim = Some(MembershipClaim { version: Zxid(i64::MAX), is_voter: true });
+        for server in [3, 4] {
+            book.met(&Introduction { claim, is_listed: true, is_at_home: true, ..peer(server, "a b c d") });
+        }
+        assert_eq!(targets(&mut book), dialed, "{file}");
+        assert!(book.own_lines().is_empty() && book.take_rewrite().is_none());
     }
-    for file in ["a", "0.0.0.0", "x y z", "x b c", "a b z", "a - - d e", "b c a"] {
-        assert!(!book(file, "a b c").is_trusted(), "{file}");
+}
+
+#[test]
+fn lines_are_borrowed_only_from_linked_servers_and_replace_none() {
+    let mut book = book("a b c", "a b c");
+    book.reached(peer(3, "a b c w"), Place::Dialed(at("c")), VERSION);
+    book.borrow();
+    assert_eq!(targets(&mut book), "b c", "it has not called back");
+    link(&mut book, 2, "a 0.0.0.0 z d ? 0.0.0.0", &[1]);
+    book.borrow();
+    assert_eq!(targets(&mut book), "b c d");
+}
+
+#[test]
+fn following_replaces_the_lines_with_reconfig_and_fills_them_without() {
+    for (has_reconfig, dialed) in [(true, "b z d"), (false, "y z d e")] {
+        let mut book =
+            AddressBook::new(1.into(), lines("a y z - e"), Policy { has_reconfig, ..Policy::default() });
+        book.follow(state("a b ? d").membership());
+        assert_eq!(targets(&mut book), dialed);
+        assert_eq!(book.take_rewrite().map(|it| it.lines), has_reconfig.then(|| lines("a b z d")));
     }
 }
 
 #[test]
-fn without_trust_only_the_file_is_dialed_and_nothing_is_written_or_opened() {
-    let mut copy = book("x y", "a b c");
-    assert_eq!(targets(&mut copy), "y");
-    assert!(copy.is_isolated() && !copy.may_rewrite_file() && copy.own_lines().is_empty());
-    // The original has a wrong line.
-    for file in ["x b c", "x - c"] {
-        copy.met(&peer(3, file));
-        assert_eq!(targets(&mut copy), "y", "{file}");
-    }
-    assert!(!copy.confirm() && copy.take_accepted().is_none());
-}
+fn an_edit_keeps_the_linked_process_until_the_new_address_answers() {
+    let mut book = book("a b c", "a b c");
+    book.follow(state("a b c").membership());
+    link(&mut book, 2, "a b c", &[1]);
+    book.edit(lines("x y z"));
+    book.follow(state("a b c").membership());
+    assert_eq!(targets(&mut book), "y,b z");
+    assert_eq!(correction(&book), Some((ServerLines::new(), false)));
 
-#[test]
-fn a_leader_at_new_addresses_stores_those_of_its_links() {
-    let mut book = book("x y c", "a b c");
-    book.reached(&peer(3, "a b c"), Some(at("c")));
-    assert_eq!(book.judge_election(true), Verdict::Wait, "the original does not call back");
-    link(&mut book, peer(2, "x y z"));
-    assert_eq!([2, 3].map(|id: u8| book.confirms(id.into(), NodeId(id.into()))), [true, false]);
-    assert_eq!(book.judge_election(false), Verdict::Wait);
-    assert_eq!(book.judge_election(true), Verdict::Relocate(lines("x y ?")));
-
-    book.observe(state("x y ?").membership());
-    assert_eq!(book.completed_lines(), None);
-    link(&mut book, peer(3, "x y z"));
-    assert_eq!(book.completed_lines(), Some(lines("x y z")));
-}
-
-#[test]
-fn a_leader_serves_without_a_relocation_at_the_stored_addresses() {
-    let mut mistyped = book("a b z", "a b c");
-    link(&mut mistyped, peer(2, "a b c"));
-    assert_eq!(mistyped.judge_election(false), Verdict::Serve);
-    assert_eq!(targets(&mut mistyped), "b c,z");
-}
-
-#[test]
-fn an_only_voter_stores_its_new_line_or_the_address_at_which_it_is_reached() {
+    let successor = Introduction { incarnation: 6, ..peer(2, "a b c") };
+    assert_eq!(book.check_answer(&peer(2, "a b c"), Some(&at("b")), &state("a b c")), Ok(()));
     assert_eq!(
-        ["x", "a", "0.0.0.0"].map(|file| book(file, "a").moved_alone()),
-        [Some(lines("x")), None, None]
+        book.check_answer(&successor, Some(&at("b")), &state("a b c")),
+        Err(Objection::EditedLine(at("b")))
     );
-    for (dialed, expected) in [("a y", None), ("x y", Some(lines("x")))] {
-        let mut clone = book("a", "a");
-        link(&mut clone, peer(2, dialed));
-        assert_eq!(clone.reached_elsewhere(), expected);
-    }
+    assert_eq!(targets(&mut book), "y z");
+    book.edit(lines("a y"));
+    assert_eq!(targets(&mut book), "y c", "a deleted line gives way to the followed one");
 }
 
 #[test]
-fn an_outdated_file_is_trusted_after_a_restart_only_if_the_server_has_served_with_it() {
+fn a_reconfig_leaves_a_host_when_it_ends_and_a_port_when_the_new_one_answers() {
     let mut book = book("a b c", "a b c");
-    assert!(book.confirm());
-    let accepted = book.take_accepted();
-    assert_eq!(book.take_accepted(), None);
-    for (file, expected) in [("a b c", "y z"), ("p q r", "q r")] {
-        let mut restarted = AddressBook::new(1.into(), lines(file), true, accepted.clone());
-        restarted.observe(state("a b c").membership());
-        targets(&mut restarted);
-        restarted.observe(state("a y z").membership());
-        assert_eq!(targets(&mut restarted), expected);
-    }
+    book.follow(&changing("a b c", "a y c:2"));
+    assert_eq!(targets(&mut book), "y,b c:2,c");
+    book.follow(state("a y c:2").membership());
+    assert_eq!(targets(&mut book), "y c:2,c");
+    link(&mut book, 3, "a y c:2", &[1]);
+    assert_eq!(targets(&mut book), "y c:2");
 }
 
 #[test]
-fn an_edit_is_dialed_at_once_but_not_recorded() {
-    let mut book = book("a b c", "a b c");
-    assert!(book.confirm());
-    targets(&mut book);
-    book.edit(lines("x b z"));
-    assert_eq!(targets(&mut book), "b c,z");
-    assert_eq!((book.file().clone(), book.take_accepted()), (lines("a b z"), None));
+fn a_majority_at_new_addresses_stores_only_those_of_its_links() {
+    let mut book = book("v w x d e", "a b c d e");
+    book.reached(peer(4, "a b c d e"), Place::Dialed(at("d")), VERSION);
+    link(&mut book, 2, "v w c d e", &[1]);
+    assert_eq!(correction(&book), None, "the original does not call back");
+    assert_eq!([2, 4].map(|id: u8| book.confirms(id.into(), NodeId(id.into()))), [true, false]);
+    link(&mut book, 3, "v b 0.0.0.0 d e", &[1]);
+    assert_eq!(correction(&book), Some((lines("v w x ? ?"), true)));
 }
 
 #[test]
-fn earlier_ports_of_a_host_are_tried_until_another_server_has_them() {
-    let mut book = book("a b c", "a b c");
-    book.confirm();
-    for (stored, expected) in [("a b c", "b c"), ("a b:2 c", "b:2,b c"), ("a x b", "x b"), ("a", "")] {
-        book.observe(state(stored).membership());
-        assert_eq!(targets(&mut book), expected);
-    }
-    for port in 20..40 {
-        book.observe(state(&format!("a b:{port}")).membership());
-        targets(&mut book);
-    }
-    assert_eq!(book.targets[&2.into()].len(), MAX_ADDRESSES);
-}
-
-#[test]
-fn a_server_that_has_applied_another_entry_than_the_relocation_is_refused() {
-    let state = state("a b c");
-    for (since, expected) in [(2, Err(Objection::OtherHistory)), (3, Ok(()))] {
-        let peer =
-            Introduction { deployment: Deployment { id: 9, since: LogIndex(since) }, ..peer(2, "x y z") };
-        assert_eq!(book("x y z", "a b c").check_peer(&peer, &state), expected);
-    }
-}
-
-#[test]
-fn an_old_disk_at_a_former_address_is_refused() {
-    let mut book = book("a b c", "a b z");
-    book.accept();
-    let claim = Some(MembershipClaim { version: Zxid(book.stored.version().0 - 1), is_voter: true });
-    for (file, expected) in [("a b c", Err(Objection::FormerHost(at("c")))), ("a b z", Ok(()))] {
-        let peer = Introduction { claim, is_trusted: true, ..peer(3, file) };
-        assert_eq!(book.check_answer(&peer, Some(&at("c")), &state("a b z")), expected);
-    }
-}
-
-#[test]
-fn an_only_voter_yields_to_a_later_membership_only_if_that_has_its_address() {
-    let state = state("a");
-    let mut book = book("a", "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
-    let caller = later(peer(2, "a y z"));
-    let mistyped = Introduction { is_listed: false, ..caller.clone() };
-    assert_eq!(
-        (book.check_peer(&mistyped, &state), book.take_conflicts().len()),
-        (Err(Objection::OtherHistory), 0)
-    );
-    assert_eq!((book.check_peer(&caller, &state), book.take_conflicts().len()), (Err(Objection::OldCopy), 1));
-}
-
-#[test]
-fn relocations_and_restarts_do_not_hide_that_the_ensemble_has_grown() {
-    let mut state = state("a");
-    let first = state.membership().version;
-    for (term, host) in [(5, "p"), (6, "x")] {
-        state.begin_entry(Term(term), LogIndex(term), 0);
-        let version = state.membership().version;
-        state.apply(&Command::Relocate { version, deployment: term, lines: lines(host) }, None);
-    }
-    let mut book = book("x y z", "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
-    book.observe(state.membership());
-    for (by, is_voter, expected) in
-        [(0, true, Ok(())), (1, false, Ok(())), (1, true, Err(Objection::OldCopy))]
-    {
-        let claim = Some(MembershipClaim { version: Zxid(first.0 + by), is_voter });
-        assert_eq!(book.check_answer(&Introduction { claim, ..peer(2, "x y z") }, None, &state), expected);
-    }
-}
-
-#[test]
-fn an_added_server_counts_only_with_the_node_that_has_answered_at_its_new_address() {
-    let mut state = state("a");
-    state.apply(&Command::FollowLines { version: state.membership().version, lines: lines("a b") }, None);
-    let mut book = book("a", "a");
-    book.accept();
-    book.observe(state.membership());
-    let confirmed = |book: &AddressBook| [2, 7].map(|node| book.confirms(2.into(), NodeId(node)));
-    assert_eq!(confirmed(&book), [false; 2]);
-    book.reached_empty(&Introduction { node: NodeId(7), ..peer(2, "a y") }, Some(at("y")));
-    assert_eq!(confirmed(&book), [false; 2]);
-    book.reached_empty(&peer(2, "a b"), Some(at("b")));
-    assert_eq!(confirmed(&book), [true, false]);
-}
-
-#[test]
-fn a_removed_server_does_not_count_as_its_successor_that_has_no_node_yet() {
-    let mut members = state("a b z").membership().clone();
-    let slot = members.slot_of(3.into()).unwrap();
-    members.members.get_mut(&slot).unwrap().node = None;
-    members.voters.remove(&NodeId(3));
-    let mut book = book("a b c", "a b c");
-    book.accept();
-    book.observe(&members);
-    let confirmed = |book: &AddressBook| [3, 7].map(|node| book.confirms(3.into(), NodeId(node)));
-    link(&mut book, peer(3, "a b c"));
-    assert_eq!(confirmed(&book), [false; 2]);
-    book.reached_empty(&Introduction { node: NodeId(7), ..peer(3, "a b z") }, Some(at("z")));
-    assert_eq!(confirmed(&book), [false, true]);
-}
-
-#[test]
-fn a_copy_of_an_only_voter_that_listens_everywhere_does_not_trust_its_observers() {
-    let mut members = state("a b").membership().clone();
-    members.voters.remove(&NodeId(2));
-    let mut book = AddressBook::new(1.into(), lines("0.0.0.0 y"), true, None);
-    book.observe(&members);
-    assert_eq!(book.judge_election(true), Verdict::Relocate(lines("? ?")));
-}
-
-#[test]
-fn without_reconfig_a_member_moves_if_its_own_file_and_the_leaders_say_so() {
-    for (is_trial, theirs, expected) in
-        [(false, "a b z", Some(lines("a b z"))), (false, "a b c", None), (true, "a b z", None)]
-    {
-        let mut book = AddressBook::new(1.into(), lines("a b z"), false, None).with_migration_trial(is_trial);
-        book.observe(state("a b c").membership());
-        book.reached(&peer(3, theirs), Some(at("z")));
-        book.called(peer(3, theirs));
-        assert_eq!(book.completed_lines(), expected);
-    }
-}
-
-#[test]
-fn an_only_member_is_called_outdated_only_by_its_own_deployment_or_by_a_server_that_has_its_address() {
-    let (state, first) = (state("a"), Deployment::default());
-    let relocated = Deployment { id: 9, since: LogIndex(5) };
-    for (file, deployment, theirs, expected) in [
-        ("a y", first, "x y z", Conflict::NewerMembership),
-        ("a y", relocated, "a y z", Conflict::NewerMembership),
-        ("a y", relocated, "x y z", Conflict::OtherDeployment),
-        ("a y", relocated, "- y z", Conflict::OtherDeployment),
-        ("0.0.0.0 y", relocated, "x y z", Conflict::OtherDeployment),
-        ("p y", first, "a y z", Conflict::OtherDeployment),
+fn a_stored_line_stays_while_any_table_has_it() {
+    // The file of the leader, the table of server 2, and the new lines.
+    for (file, table, expected) in [
+        ("a b z", "a b c", "-"),
+        ("a b", "a b", "-"),
+        ("0.0.0.0 b c", "a 0.0.0.0 c", "-"),
+        ("a b:2 c", "a b c", "-"),
+        ("a y c", "a b c", "- y"),
+        ("a b z", "a b z", "- - ?"),
+        ("a y c", "a y c", "- y"),
     ] {
-        let mut book = book(file, "a").with_sole_voter(Some(SoleVoter::new(NodeId(1), &state)));
-        let peer = Introduction { deployment, lines: lines(theirs), ..later(peer(2, "x y z")) };
-        assert!(book.check_answer(&peer, Some(&at("y")), &state).is_err());
-        assert_eq!(book.take_conflicts().pop(), Some((2.into(), expected)), "{file}, {theirs}");
+        let mut book = book(file, "a b c");
+        link(&mut book, 2, table, &[1]);
+        assert_eq!(correction(&book), Some((lines(expected), false)), "{file}, {table}");
     }
+}
+
+#[test]
+fn a_link_completes_a_line_without_an_address() {
+    let mut book = book("0.0.0.0 b z", "0.0.0.0 b ?");
+    link(&mut book, 3, "a b z", &[1]);
+    assert_eq!(correction(&book), Some((lines("a - z"), false)));
+}
+
+#[test]
+fn an_only_member_stores_its_own_line() {
+    for (file, expected) in [("a", "-"), ("x", "x"), ("0.0.0.0", "0.0.0.0")] {
+        assert_eq!(correction(&book(file, "a")), Some((lines(expected), expected != "-")), "{file}");
+    }
+}
+
+#[test]
+fn a_server_of_the_previous_release_counts_with_the_addresses_that_it_dials() {
+    for (is_at_home, expected) in [(true, "-"), (false, "- - ?")] {
+        let (mut book, old) = (book("a b z", "a b c"), Introduction { is_at_home, ..peer(2, "a b z") });
+        book.reached(old.clone(), Place::Dialed(at("b")), OLDEST_VERSION);
+        book.called(old);
+        assert_eq!(correction(&book), Some((lines(expected), false)));
+    }
+}
+
+#[test]
+fn a_reconfig_ends_only_if_a_majority_has_its_lines_and_answers_there() {
+    // The new lines, the linked servers, and the result.
+    for (target, linked, may_finish) in [
+        ("a b c d", &[2][..], false),
+        ("a b c d", &[2, 4], true),
+        ("a b z", &[2], true),
+        ("a b z", &[3], false),
+        ("a b c:2", &[3], true),
+        ("x y z", &[], false),
+    ] {
+        let (mut book, members) = (book("a b c", "a b c"), changing("a b c", target));
+        book.follow(&members);
+        linked.iter().for_each(|&server| link(&mut book, server, target, &[1]));
+        assert!(!book.may_finish(), "its own files are not written");
+        let rewrite = book.take_rewrite();
+        assert_eq!(rewrite.is_some(), !linked.is_empty(), "a majority must answer at the new lines");
+        rewrite.into_iter().for_each(|it| book.rewritten(it.pending.unwrap()));
+        assert_eq!(book.may_finish(), may_finish, "{target}, {linked:?}");
+    }
+}
+
+#[test]
+fn a_change_that_no_table_lists_was_called_off() {
+    for (table, is_unlisted) in [("a b c", true), ("a b z", false)] {
+        let mut book = book("a b c", "a b c");
+        book.observe(&changing("a b c", "a b z"));
+        link(&mut book, 2, table, &[1]);
+        assert_eq!(book.correction().unwrap().has_unlisted_change, is_unlisted);
+    }
+}
+
+#[test]
+fn a_disk_that_a_move_has_left_behind_is_refused_also_on_a_link_that_is_up() {
+    let left = Introduction { stored_line: lines("c").remove(&1.into()), ..peer(3, "a b 0.0.0.0") };
+    let (mut book, moved) = (book("a b c", "a b c"), relocated("a b c", "a b z"));
+    book.reached(left.clone(), Place::Dialed(at("c")), VERSION);
+    assert_eq!(book.outdated_links(&state("a b c")), []);
+    assert_eq!(book.check_peer(&left, &moved), Err(Objection::FormerHost(at("c"))));
+    assert_eq!(book.outdated_links(&moved), [3.into()]);
+    assert_eq!(book.check_peer(&left, &relocated("a b c", "x y z")), Ok(()), "all have moved back");
+    book.observe(&changing("a b c", "a b z"));
+    assert_eq!(book.outdated_links(&state("a b c")), [3.into()], "the move may have ended");
+    book.edit(lines("a b z"));
+    assert_eq!(book.check_peer(&left, &moved), Ok(()), "the disk has missed its move");
+}
+
+#[test]
+fn a_disk_that_has_missed_a_boot_is_refused_away_from_its_stored_address() {
+    // The line of server 3 in this server's data and in its own, its last boot, and whether it is refused.
+    for (ours, theirs, boot, is_refused) in [
+        ("?", "c", Some(6), true),
+        ("?", "c", None, true),
+        ("?", "c", Some(7), false),
+        ("?", "old", Some(6), false),
+        ("z", "z", Some(6), true),
+        ("z", "z", Some(7), false),
+        ("c", "c", Some(6), false),
+    ] {
+        let mut state = relocated("a b c", &format!("a b {ours}"));
+        state.apply(&Command::RegisterBoot { server: Slot(3), boot: 7, nonce: 1 }, None);
+        let peer = Introduction { stored_line: lines(theirs).remove(&1.into()), boot, ..peer(3, "a b c") };
+        assert_eq!(
+            book("a b c", "a b c").check_peer(&peer, &state).is_err(),
+            is_refused,
+            "{ours} {theirs} {boot:?}"
+        );
+    }
+}
+
+#[test]
+fn both_ends_together_remove_a_client_address() {
+    let with_client = |mut lines: ServerLines| {
+        lines.values_mut().for_each(|line| *line = ServerSpec::parse(&format!("{line};3")).unwrap());
+        lines
+    };
+    let mut state = state("a b");
+    state.apply(
+        &Command::Relocate {
+            version: state.membership().version,
+            deployment: 9,
+            lines: with_client(lines("a b")),
+        },
+        None,
+    );
+    let mut book = book("a b", "a b");
+    book.observe(state.membership());
+    link(&mut book, 2, "a b", &[1]);
+    assert_eq!(correction(&book), Some((lines("a b"), false)));
+    book.record_report(
+        NodeId(2),
+        &TableReport { lines: with_client(lines("a b")), ..book.links.report(2.into()).unwrap().clone() },
+    );
+    assert_eq!(correction(&book), Some((ServerLines::new(), false)));
+}
+
+#[test]
+fn a_server_that_has_relocated_without_this_one_is_refused() {
+    let (mut book, ours) = (book("x y z", "a b c"), relocated("a b c", "x y z"));
+    // Its relocation, the end of its log, and whether it may be behind or ahead in the same history.
+    for (id, since, last_entry, is_accepted) in [
+        (9, 5, (5, 2), true),
+        (8, 5, (5, 2), false),
+        (8, 6, (6, 3), true),
+        (8, 3, (4, 2), true),
+        (8, 3, (4, 3), false),
+    ] {
+        let deployment = Deployment { id, since: LogIndex(since) };
+        let peer = Introduction {
+            deployment,
+            last_entry: (LogIndex(last_entry.0), Term(last_entry.1)),
+            ..peer(2, "x y z")
+        };
+        assert_eq!(book.check_peer(&peer, &ours).is_ok(), is_accepted, "{deployment:?}, {last_entry:?}");
+    }
+}
+
+#[test]
+fn a_prospective_member_is_a_guest_until_the_table_has_its_line() {
+    let mut book = book("a b c", "a b c");
+    let claim = Some(MembershipClaim { version: Zxid::ZERO, is_voter: false });
+    book.met(&Introduction { claim, ..peer(4, "a y z w") });
+    book.met(&Introduction { claim, ..peer(4, "a b c d") });
+    assert_eq!(targets(&mut book), "b c d");
+    book.reached(peer(4, "a b c d"), Place::Dialed(at("d")), VERSION);
+    book.record_report(NodeId(4), &TableReport { lines: lines("a b c d e"), ..TableReport::default() });
+    book.borrow();
+    assert!(book.is_guest(NodeId(4)) && targets(&mut book) == "b c d");
+    book.follow(&changing("a b c", "a b c d"));
+    assert!(!book.is_guest(NodeId(4)));
+}
+
+#[test]
+fn a_missing_quorum_is_explained_by_other_hosts_or_other_disks() {
+    assert_eq!(book("x y", "a b c").isolation(), Some(Isolation::OtherHosts(lines("- b c"))));
+    let mut book = book("a b c", "a b c");
+    for (server, host) in [(2, "b"), (3, "c")] {
+        assert_eq!(book.isolation(), None);
+        book.reached(
+            Introduction { node: NodeId(70), ..peer(server, "a b c") },
+            Place::Dialed(at(host)),
+            VERSION,
+        );
+    }
+    assert_eq!(book.isolation(), Some(Isolation::OtherDisks(vec![2.into(), 3.into()])));
 }

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry};
-use ostler_types::SessionId;
+use ostler_tree::State;
 use ostler_types::threshold::scaled;
+use ostler_types::{ServerId, SessionId};
 
 use crate::codec::command::{
-    AuthCache, CommandError, DecodedCommand, Fields, decode, restores_high_counters, session_taken_by,
-    split_commands,
+    AuthCache, CommandError, DecodedCommand, Fields, Key, decode, key_in_log, restores_high_counters,
+    session_taken_by, split_commands,
 };
 
 /// Versions of the batch layout. Readers keep every version ever written.
@@ -198,10 +199,22 @@ impl BatchBuilder {
 
 /// Returns the sessions that the commands of `entries` end or attach. The first `applied` commands are skipped, and no other is decoded.
 pub(crate) fn ends_and_attaches(entries: &[LogEntry], applied: u32) -> impl Iterator<Item = SessionId> {
+    commands_of(entries).skip(applied as usize).filter_map(session_taken_by)
+}
+
+/// Returns the last boot of a server that a disk has: in its state, or in the entries after that. 0 means none.
+pub fn last_boot(server: ServerId, state: &State, entries: &[LogEntry]) -> u32 {
+    let Some(slot) = state.membership().slot_of(server) else { return 0 };
+    let logged = commands_of(entries).filter_map(|command| match key_in_log(command)? {
+        (Key::Register(of, boot, _), _) if of == slot => Some(boot),
+        _ => None,
+    });
+    logged.chain(state.lane(slot).map(|(boot, _)| boot)).max().unwrap_or(0)
+}
+
+fn commands_of(entries: &[LogEntry]) -> impl Iterator<Item = &[u8]> {
     let batches = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
-    let commands =
-        batches.filter_map(|entry| Batch::parse(&entry.data).ok()).flat_map(|it| split_commands(it.rest));
-    commands.skip(applied as usize).filter_map(session_taken_by)
+    batches.filter_map(|entry| Batch::parse(&entry.data).ok()).flat_map(|it| split_commands(it.rest))
 }
 
 /// Reader for the commands of one log entry.

@@ -41,7 +41,7 @@ impl Core {
             log_syncs: _,
             edited_lines: _,
             expansion: _,
-            relocation: _,
+            addresses: _,
             is_removed: _,
             // One item for each round of the backlog.
             applied_zxids: _,

@@ -28,7 +28,6 @@ const SILENT_MS: Millis = Millis(3_000);
 pub(super) struct Link {
     pub(super) server: ServerId,
     /// The negotiated version of the peer protocol.
-    #[expect(dead_code, reason = "all supported versions have the same frames")]
     pub(super) version: u16,
     pub(super) is_up: bool,
     /// Arrival time of the last frame.

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * A step is proposed only after the previous one is applied or has timed out.
-//! * No step leaves the connected voters without a majority.
+//! * No step leaves the connected voters without a majority. For a `reconfig`, only those count whose files have its lines.
 //! * As in ZooKeeper, a change is refused before it begins if half of its voters are not connected. An expansion waits instead.
 
 mod prospective;
@@ -10,7 +10,8 @@ mod prospective;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_replication::MembershipEntry;
-use ostler_tree::{Command, Membership, MembershipChange, ServerLines, Settings, Step};
+use ostler_tree::{Command, Membership, MembershipChange, PendingChange, ServerLines, Settings, Step};
+use ostler_types::member::ServerSpec;
 use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId, Slot};
@@ -19,9 +20,10 @@ use super::edited_lines::EditedLines;
 use super::expansion::ExpansionProgress;
 use super::peers::Peers;
 use super::pending_change::abandon_pending;
-use super::relocation;
 use super::settings::CoreSettings;
+use crate::address_book::SharedAddressBook;
 use crate::codec::command::membership_context;
+use crate::identity::share_address;
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -69,8 +71,6 @@ pub(super) struct Inputs<'a> {
     pub(super) last: LogIndex,
     /// The match index of each other node.
     pub(super) matched: BTreeMap<NodeId, LogIndex>,
-    /// A random number of this process.
-    pub(super) nonce: u64,
     pub(super) now: MonoTime,
 }
 
@@ -92,6 +92,24 @@ impl Inputs<'_> {
 
     fn is_confirmed(&self, server: ServerId, node: NodeId) -> bool {
         self.settings.address_book.as_ref().is_none_or(|book| book.lock().confirms(server, node))
+    }
+
+    /// Returns the address book if the pending change waits for the files. They have the lines of a change that has come from them.
+    fn book_of_reconfig(&self) -> Option<&SharedAddressBook> {
+        let is_reconfig = matches!(self.members.pending.as_ref()?.change, PendingChange::Reconfig { .. });
+        self.settings
+            .address_book
+            .as_ref()
+            .filter(|_| is_reconfig && self.members.pending_lines().is_none())
+            .inspect(|book| book.lock().observe(self.members))
+    }
+
+    /// Whether a node is connected, and would find the servers of the pending change after a crash.
+    fn is_ready(&self, node: NodeId) -> bool {
+        let server = self.members.server_of(node).map(|slot| self.members.id_of(slot));
+        let has_rewritten =
+            |book: &SharedAddressBook| server.is_some_and(|it| book.lock().rewritten_by().contains(&it));
+        self.peers.is_own_or_up(node) && self.book_of_reconfig().is_none_or(has_rewritten)
     }
 
     fn is_reachable(&self, slot: Slot) -> bool {
@@ -131,14 +149,9 @@ impl Reconfiguration {
 
     /// Returns the actions of the next step, in order.
     pub(super) fn check(&mut self, inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
-        let &Inputs { settings, logged, members, peers, expansion, now, .. } = inputs;
+        let &Inputs { settings, members, peers, expansion, now, .. } = inputs;
         if members.members.is_empty() {
             return Vec::new();
-        }
-        let relocation = relocation::correct_addresses(members, (logged, settings), inputs.nonce);
-        if !relocation.is_empty() {
-            self.proposed(inputs.last, now);
-            return relocation.into_iter().map(Action::Propose).collect();
         }
         if expansion.follows_outdated_lines(members, settings, peers) {
             return self.abandon(inputs);
@@ -214,14 +227,16 @@ impl Reconfiguration {
                     .filter_map(|(node, link)| self.replacement(link.server, node, members, peers, now));
                 Some(commands.map(Action::Propose).collect())
             }
-            Step::Change { change, server } => {
-                keeps_quorum(change, peers).then(|| vec![Action::Change(to_entry(change, server))])
-            }
+            Step::Change { change, server } => keeps_quorum(change, peers, |node| inputs.is_ready(node))
+                .then(|| vec![Action::Change(to_entry(change, server))]),
             Step::HandOver { to } => {
                 let best = to.into_iter().filter(is_up).max_by_key(|node| inputs.matched.get(node).copied());
                 Some(vec![Action::TransferTo(best?)])
             }
-            Step::Finish => Some(self.finish(inputs)),
+            Step::Finish => inputs
+                .book_of_reconfig()
+                .is_none_or(|book| book.lock().may_finish())
+                .then(|| self.finish(inputs)),
             // Connected servers that lag are catching up. There is no timeout, because the time depends on the snapshot's size.
             Step::Wait { absent, behind } => (absent.is_empty() && behind.iter().all(is_up)).then(Vec::new),
         }
@@ -261,22 +276,29 @@ impl Reconfiguration {
     }
 }
 
-/// Begins the change to the edited lines of a majority, or else to the addresses that the membership lacks, if it can succeed. No change
-/// may be pending.
+/// Begins the change to the edited lines of a majority, if it can succeed. No change may be pending.
 fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
     let &Inputs { settings, logged, members, peers, now, .. } = inputs;
     let corrected = inputs.expansion.corrected_lines(members, settings, peers);
-    let is_enabled = corrected.is_some() || !logged.reconfig_enabled;
+    let is_expanding = corrected.is_some();
     if let Some(lines) = corrected {
         edits.record(peers.own(), lines, now);
     }
-    let completed = || {
-        settings.address_book.as_ref().filter(|_| inputs.expansion.is_complete())?.lock().completed_lines()
-    };
-    let agreed = edits.poll_agreed(members, now).filter(|_| is_enabled);
-    let Some(lines) = agreed.or_else(completed) else {
+    let Some(mut lines) =
+        edits.poll_agreed(members, now).filter(|_| is_expanding || !logged.reconfig_enabled)
+    else {
         return Vec::new();
     };
+    if !is_expanding && settings.address_book.is_some() {
+        // A member gets another address only from a link, because the lines of a copy may still name its original.
+        for (server, stored) in members.lines() {
+            let line = lines.get_mut(&server).filter(|line| !share_address(line, &stored));
+            line.into_iter().for_each(|line| *line = ServerSpec { role: line.role, ..stored.clone() });
+        }
+        if lines == members.lines() {
+            return Vec::new();
+        }
+    }
     let voters = lines.iter().filter(|(_, line)| line.votes());
     if !Quorum::holds(voters, |(&server, _)| peers.is_reachable(server, members, now)) {
         // New servers contact only the servers in their lines, so a leader that is about to leave cannot see them.
@@ -293,9 +315,13 @@ fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
     actions
 }
 
-/// Whether the connected voters still form a majority after this change. Otherwise a permanently lost voter could
+/// Whether the ready voters still form a majority after this change. Otherwise a permanently lost voter could
 /// leave the ensemble without a quorum, unable to commit even a replacement.
-pub(super) fn keeps_quorum(change: MembershipChange, peers: &Peers) -> bool {
+pub(super) fn keeps_quorum(
+    change: MembershipChange,
+    peers: &Peers,
+    is_ready: impl Fn(NodeId) -> bool,
+) -> bool {
     let (leaving, joining) = match change {
         MembershipChange::AddVoter { node } => (None, Some(node)),
         MembershipChange::AddLearner { node } | MembershipChange::Remove { node } => (Some(node), None),
@@ -303,7 +329,7 @@ pub(super) fn keeps_quorum(change: MembershipChange, peers: &Peers) -> bool {
     let voters = peers.voters().iter().copied().filter(|&node| Some(node) != leaving);
     let voters: BTreeSet<NodeId> = voters.chain(joining).collect();
     // A change that leaves the voters as they are cannot lose the majority.
-    voters.len() == peers.voters().len() || Quorum::holds(voters, |node| peers.is_own_or_up(node))
+    voters.len() == peers.voters().len() || Quorum::holds(voters, is_ready)
 }
 
 fn to_entry(change: MembershipChange, server: Option<Slot>) -> MembershipEntry {

@@ -594,11 +594,22 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     assert_eq!(there, [true, true, false]);
     // Without the vote of server 2 nothing could be committed any more, the replacement of server 3 included.
     let core = world.core(1);
-    assert!(!keeps_quorum(MembershipChange::AddLearner { node: NodeId(2) }, &core.peers));
-    assert!(keeps_quorum(MembershipChange::Remove { node: NodeId(3) }, &core.peers));
-    assert!(keeps_quorum(MembershipChange::AddLearner { node: NodeId(4) }, &core.peers));
+    assert!(!keeps_quorum(MembershipChange::AddLearner { node: NodeId(2) }, &core.peers, |node| core
+        .peers
+        .is_own_or_up(node)));
+    assert!(keeps_quorum(MembershipChange::Remove { node: NodeId(3) }, &core.peers, |node| core
+        .peers
+        .is_own_or_up(node)));
+    assert!(keeps_quorum(MembershipChange::AddLearner { node: NodeId(4) }, &core.peers, |node| core
+        .peers
+        .is_own_or_up(node)));
     core.link_up(NodeId(4), 3.into(), PEER_VERSION, now);
-    assert!(keeps_quorum(MembershipChange::AddVoter { node: NodeId(4) }, &core.peers), "three of four");
+    assert!(
+        keeps_quorum(MembershipChange::AddVoter { node: NodeId(4) }, &core.peers, |node| core
+            .peers
+            .is_own_or_up(node)),
+        "three of four"
+    );
 }
 
 #[test]
@@ -844,7 +855,7 @@ fn a_notice_of_removal_counts_only_if_it_is_newer_than_the_snapshot_that_is_bein
         let term = world.core(1).replicator.term();
         offer(&mut world, 500);
         world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
-        world.core(2).handle_not_member(LogIndex(notice));
+        world.core(2).handle_not_member(NodeId(1), LogIndex(notice));
         assert_eq!(world.core(2).status().removed, is_removed, "{notice}");
     }
 }

@@ -202,7 +202,7 @@ fn start_peers(context: &Arc<Context>, ensemble: &EnsembleConfig, events: Sender
         .others
         .clone()
         .into_iter()
-        .map(|(server_id, addresses)| PeerTarget { server_id, addresses });
+        .map(|(server_id, addresses)| PeerTarget::new(server_id, addresses));
     let peers =
         Peers::start(settings, listeners, myself, Arc::new(directory), move |event| receive(event, &events))?;
     peers.set_targets(targets.collect());

@@ -603,16 +603,18 @@ fn an_introduction_reads_back() {
     let mut members =
         crate::initial_state((1..).zip(lines.clone()).map(member).collect(), 7, 1).membership().clone();
     members.deployment = Deployment { id: u64::MAX, since: LogIndex(26) };
-    let mut book = AddressBook::new(1.into(), lines.clone(), true, None);
+    let mut book = AddressBook::new(1.into(), lines.clone(), Default::default());
     book.observe(&members);
-    let dialed = QuorumAddress::all(&line(2).1).next().unwrap();
-    let text = dial_text(&dialed, true) + &introduction_text(&book, 1.into());
-    let read = |text| introduction((1.into(), NodeId(1)), 5, text);
+    let text = format!("{LISTED_ITEM},{}", introduction_text(&book, 1.into()));
+    let read = |text| introduction((1.into(), NodeId(1)), 5, Default::default(), text);
     let full = read(&text);
-    assert_eq!((full.lines, full.deployment, full.dialed), (lines, members.deployment, Some(dialed)));
+    assert_eq!((full.lines, full.deployment, full.stored_line), (lines, members.deployment, Some(line(1).1)));
     assert_eq!(full.claim, Some(MembershipClaim { version: members.version, is_voter: true }));
-    assert!(full.is_trusted && full.is_listed);
-    let damaged = read("deployment=1,dialed=x,version=");
-    assert_eq!((damaged.deployment, damaged.dialed, damaged.claim), (Deployment::default(), None, None));
-    assert!(!damaged.is_trusted && !damaged.is_listed);
+    assert_eq!((full.boot, full.is_listed), (Some(0), true));
+    let damaged = read("deployment=1,stored=x,version=,boot=x");
+    assert_eq!((damaged.deployment, damaged.stored_line), (Deployment::default(), None));
+    assert_eq!(
+        (damaged.claim, damaged.boot, damaged.is_at_home, damaged.is_listed),
+        (None, None, false, false)
+    );
 }

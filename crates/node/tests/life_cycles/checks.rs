@@ -12,10 +12,13 @@ impl World {
         host_at(name).is_some_and(|other| self.hosts[other].site != self.hosts[host].site)
     }
 
-    /// A server dials another site only if the operator has put that address into its file.
-    pub fn check_dial(&self, host: usize, address: &QuorumAddress) -> Outcome {
-        if self.is_foreign(host, &address.host) && !self.wrong_lines.contains(&(host, address.host.clone())) {
-            return Err(format!("host {host} dials {address} of another site"));
+    /// A server dials or writes an address of another site only if the operator has put it into a file of its own site.
+    pub fn check_use(&self, host: usize, verb: &str, address: &QuorumAddress) -> Outcome {
+        let wrong_hosts = &self.sites[self.hosts[host].site].wrong_hosts;
+        if self.is_foreign(host, &address.host)
+            && !host_at(&address.host).is_some_and(|it| wrong_hosts.contains(&it))
+        {
+            return Err(format!("host {host} {verb} {address} of another site"));
         }
         Ok(())
     }
@@ -27,9 +30,9 @@ impl World {
         Ok(())
     }
 
-    pub fn check_addresses(&self, host: usize, verb: &str, lines: &ServerLines) -> Outcome {
+    fn check_addresses(&self, host: usize, lines: &ServerLines) -> Outcome {
         match lines.values().flat_map(QuorumAddress::all).find(|it| self.is_foreign(host, &it.host)) {
-            Some(address) => Err(format!("host {host} {verb} the address {address} of another site")),
+            Some(address) => Err(format!("host {host} serves the address {address} of another site")),
             None => Ok(()),
         }
     }
@@ -55,10 +58,12 @@ impl World {
         }
         running.compared = applied;
         let members = running.state.read().membership().clone();
-        self.check_addresses(host, "serves", &members.lines())?;
-        self.check_addresses(host, "serves", &members.pending_lines().unwrap_or_default())?;
+        self.check_addresses(host, &members.lines())?;
+        self.check_addresses(host, &members.pending_lines().unwrap_or_default())?;
         let site = self.hosts[host].site;
-        if *self.deployments.entry(members.deployment.id).or_insert(site) != site {
+        // Nothing tells a sole voter at 0.0.0.0 from its copy. The store of backups does.
+        let is_distinct = !self.cluster.has_wildcards || self.cluster.founders.len() >= 3;
+        if *self.deployments.entry(members.deployment.id.max(1)).or_insert(site) != site && is_distinct {
             return Err(format!("host {host} serves with the backup folder of another site"));
         }
         Ok(())

@@ -1,17 +1,19 @@
 //! A host with its file, its disk and its server process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use ostler_engine::address_book::{AddressBook, Introduction, QuorumAddress, SharedAddressBook, Targets};
+use ostler_engine::address_book::{
+    AddressBook, Introduction, Policy, QuorumAddress, Rewrite, SharedAddressBook, Targets,
+};
 use ostler_engine::identity::SoleVoter;
-use ostler_engine::{Core, CoreSettings, Lease, Replayer, Replica, ReplicaSettings, SharedState};
-use ostler_node::{DataPaths, LinesRecord, LinesSettings, LinesWatch, PriorData};
+use ostler_engine::{Core, CoreSettings, Lease, Replayer, Replica, ReplicaSettings, SharedState, last_boot};
+use ostler_node::{DataPaths, LISTED_ITEM, LinesSettings, LinesWatch, PriorData};
 use ostler_replication::{EntryKind, HardState, LogEntry, Nodes, Recovered, Replicator};
 use ostler_storage::{LogOptions, SimDisk};
-use ostler_tree::{Member, ServerLines, Settings, State, is_placeholder};
+use ostler_tree::{Member, ServerLines, Settings, State};
 use ostler_types::time::{Millis, MonoTime};
-use ostler_types::{NodeId, ServerId};
+use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::network::Link;
 
@@ -22,8 +24,10 @@ pub const FIRST_ENTRY: u64 = 2;
 pub struct Cluster {
     pub founders: BTreeMap<ServerId, Member>,
     pub has_reconfig: bool,
+    /// Whether each server's own line has the address 0.0.0.0.
+    pub has_wildcards: bool,
     /// Without it, a leader serves whatever addresses it has stored.
-    pub relocates: bool,
+    pub stores_addresses: bool,
 }
 
 pub struct Host {
@@ -31,6 +35,8 @@ pub struct Host {
     pub site: usize,
     pub file: ServerLines,
     pub is_file_writable: bool,
+    /// The lines from which the file is generated at each start, if it is.
+    pub template: Option<ServerLines>,
     pub disk: Disk,
     pub process: Option<Process>,
 }
@@ -53,13 +59,14 @@ pub struct Log {
 
 pub struct Process {
     pub incarnation: u64,
+    last_entry: (LogIndex, Term),
     pub book: SharedAddressBook,
     pub targets: Targets,
     /// `None` until the server has joined the cluster.
     pub member: Option<Running>,
     pub links: BTreeMap<ServerId, Link>,
-    /// The process that has answered at each server's address.
-    pub located: BTreeMap<ServerId, u64>,
+    /// The process that has answered for each server, and its address.
+    pub located: BTreeMap<ServerId, (u64, QuorumAddress)>,
     pub next_dial: BTreeMap<ServerId, MonoTime>,
 }
 
@@ -73,7 +80,8 @@ pub struct Running {
     /// The number of entries that were compared with the site's history.
     pub compared: usize,
     lines: LinesWatch,
-    has_known_leader: bool,
+    /// The lines that are on their way to the file. A crash loses them.
+    rewrites: VecDeque<Rewrite>,
 }
 
 impl Cluster {
@@ -113,24 +121,34 @@ impl Host {
         self.running().is_some_and(|it| it.core.is_serving())
     }
 
+    /// Whether the server serves, and has heard from a leader within the last second.
+    pub fn has_contact(&self, now: MonoTime) -> bool {
+        self.serves() && self.running().is_some_and(|it| now.since(it.core.status().contact) < Millis(1_000))
+    }
+
     pub fn start(&mut self, cluster: &Cluster, incarnation: u64, now: MonoTime) {
-        let accepted = self.disk.paths().accepted_lines().unwrap();
-        let book = AddressBook::new(self.id, self.file.clone(), cluster.has_reconfig, accepted);
         let (book, member) = match &self.disk.log {
             Some(log) => {
-                let (book, running) = self.recover(log, book, (cluster, incarnation), now);
+                let (book, running) = self.recover(log, (cluster, incarnation), now);
                 (book, Some(running))
             }
-            None => (Arc::new(book.into()), None),
+            None => (self.book(cluster, None), None),
         };
+        let last = self.disk.log.as_ref().and_then(|log| log.entries.last());
+        let last_entry = last.map(|entry| (entry.index, entry.term)).unwrap_or_default();
         let (targets, links, located, next_dial) = Default::default();
-        self.process = Some(Process { incarnation, book, targets, member, links, located, next_dial });
+        self.process =
+            Some(Process { incarnation, last_entry, book, targets, member, links, located, next_dial });
+    }
+
+    fn book(&self, cluster: &Cluster, sole_voter: Option<SoleVoter>) -> SharedAddressBook {
+        let policy = Policy { has_reconfig: cluster.has_reconfig, sole_voter, ..Policy::default() };
+        Arc::new(AddressBook::new(self.id, self.file.clone(), policy).into())
     }
 
     fn recover(
         &self,
         log: &Log,
-        book: AddressBook,
         (cluster, nonce): (&Cluster, u64),
         now: MonoTime,
     ) -> (SharedAddressBook, Running) {
@@ -145,9 +163,9 @@ impl Host {
         let (node, members) = (self.disk.node, state.read().membership().clone());
         let is_sole_voter =
             members.voters.iter().eq([&node]) && tail.iter().all(|it| it.kind != EntryKind::Membership);
-        let mut book = book.with_sole_voter(is_sole_voter.then(|| SoleVoter::new(node, &state.read())));
-        book.observe(&members);
-        let book: SharedAddressBook = Arc::new(book.into());
+        let book = self.book(cluster, is_sole_voter.then(|| SoleVoter::new(node, &state.read())));
+        book.lock().observe(&members);
+        book.lock().observe_boot(last_boot(self.id, &state.read(), tail));
 
         let nodes =
             Nodes { voters: Vec::from_iter(members.voters), learners: Vec::from_iter(members.learners) };
@@ -182,7 +200,7 @@ impl Host {
                 installs: 0,
                 compared: 0,
                 lines,
-                has_known_leader: false,
+                rewrites: VecDeque::new(),
             },
         )
     }
@@ -200,7 +218,7 @@ impl Host {
             queue_bytes: 64 << 20,
             ensemble: Arc::default(),
             placement: Default::default(),
-            address_book: cluster.relocates.then(|| book.clone()),
+            address_book: cluster.stores_addresses.then(|| book.clone()),
         }
     }
 
@@ -209,47 +227,48 @@ impl Host {
         let process = self.process.as_ref().unwrap();
         let book = process.book.lock();
         let text = if process.member.is_some() {
-            let dial = dialed.map(|(server, it)| ostler_node::dial_text(it, book.is_listed(server, it)));
-            dial.unwrap_or_default() + &ostler_node::introduction_text(&book, self.id)
+            let is_listed = dialed.is_some_and(|(server, it)| book.is_listed(server, it));
+            format!(
+                "{},{}",
+                if is_listed { LISTED_ITEM } else { "" },
+                ostler_node::introduction_text(&book, self.id)
+            )
         } else {
             ostler_node::announcement(&self.file, self.id, &PriorData::New)
         };
-        ostler_node::introduction((self.id, self.disk.node), process.incarnation, &text)
+        ostler_node::introduction((self.id, self.disk.node), process.incarnation, process.last_entry, &text)
     }
 
-    /// Does what the core's thread does beside the core. Returns the lines if it has rewritten the file.
-    pub fn tick(&mut self, cluster: &Cluster, now: MonoTime) -> Option<ServerLines> {
+    /// Does what the core's thread does beside the core. Returns the lines if it has rewritten the file, which it does only if it `may_write`.
+    pub fn tick(&mut self, may_write: bool, now: MonoTime) -> Option<ServerLines> {
         let process = self.process.as_mut()?;
         let mut rewritten = None;
-        if let Some(Running { core, state, lines, has_known_leader, .. }) = &mut process.member {
+        if let Some(Running { core, state, lines, rewrites, .. }) = &mut process.member {
             core.tick(now);
             let conflicts = process.book.lock().take_conflicts();
             conflicts.into_iter().for_each(|(server, conflict)| core.record_conflict(server, conflict, now));
-            let mut records =
-                if lines.is_due(core, now) { lines.check(core, state, now) } else { Vec::new() };
-            let (status, state, paths) = (core.status(), state.read(), self.disk.paths());
-            let (members, mut book) = (state.membership(), process.book.lock());
-            *has_known_leader |= status.leader.is_some() && status.expansion.is_none();
-            book.observe(members);
-            if status.serving {
-                book.confirm();
-            }
-            records.extend(book.take_accepted().map(LinesRecord::Accepted));
-            records.iter().for_each(|record| record.write(&paths).unwrap());
-            let may_write = cluster.has_reconfig && self.is_file_writable && *has_known_leader;
-            if may_write && book.may_rewrite_file() && members.pending.is_none() {
-                rewritten = Some(members.lines()).filter(|lines| lines.contains_key(&self.id));
-            }
-            for (server, line) in rewritten.iter().flatten() {
-                if *server != self.id && !(is_placeholder(line) && self.file.contains_key(server)) {
-                    self.file.insert(*server, line.clone());
+            let records = if lines.is_due(core, now) { lines.check(core, state, now) } else { Vec::new() };
+            records.iter().for_each(|record| record.write(&self.disk.paths()).unwrap());
+            let (state, mut book) = (state.read(), process.book.lock());
+            book.observe(state.membership());
+            book.observe_boot(last_boot(self.id, &state, &[]));
+            book.outdated_links(&state).iter().for_each(|server| _ = process.located.remove(server));
+            rewrites.extend(book.take_rewrite());
+            if let Some(Rewrite { mut lines, pending, .. }) = rewrites.pop_front_if(|_| may_write) {
+                if self.is_file_writable {
+                    lines.insert(self.id, self.file[&self.id].clone());
+                    self.file.clone_from(&lines);
+                    rewritten = Some(lines);
                 }
+                book.rewritten(pending.unwrap_or_default());
             }
-            self.file.retain(|server, _| rewritten.as_ref().is_none_or(|it| it.contains_key(server)));
             book.edit(self.file.clone());
         }
         if let Some(targets) = process.book.lock().take_targets() {
-            process.targets.clone_from(targets);
+            process.located.retain(|server, (_, address)| {
+                targets.get(server).is_some_and(|it| it.all().any(|it| it == address))
+            });
+            process.targets = targets;
         }
         rewritten
     }

@@ -30,7 +30,7 @@ fn copies_leave_their_original_alone_and_those_of_a_majority_serve() {
 }
 
 #[test]
-fn without_relocations_a_copy_serves_the_addresses_of_its_original() {
+fn without_stored_addresses_a_copy_serves_the_addresses_of_its_original() {
     let mut failures = (0..10).filter_map(|seed| Operator::new(seed, false).run().err());
     assert!(failures.any(|failure| failure.contains("serves the address")));
 }

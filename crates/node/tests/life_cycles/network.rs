@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ostler_engine::PEER_VERSION;
-use ostler_engine::address_book::{Introduction, QuorumAddress};
+use ostler_engine::address_book::{Introduction, Place, QuorumAddress};
 use ostler_node::PeerStatus;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, ServerId};
@@ -21,7 +21,6 @@ pub struct Link {
     pub node: NodeId,
     pub frames: VecDeque<Bytes>,
     incarnation: u64,
-    address: QuorumAddress,
     /// The dialer's statements and their time, until the peer has found the dialer at its address.
     waiting: Option<(Introduction, MonoTime)>,
 }
@@ -37,8 +36,7 @@ impl World {
             let mut link = self.process(from).links.remove(&server).unwrap();
             let peer = self.hosts[link.host].process.as_ref();
             let is_gone = peer.is_none_or(|it| it.incarnation != link.incarnation);
-            let is_open =
-                !is_gone && self.are_connected(from, link.host) && !self.has_moved(from, server, &link);
+            let is_open = !is_gone && self.are_connected(from, link.host) && !self.has_moved(from, server);
             if is_open && self.deliver(from, &mut link)? {
                 self.process(from).links.insert(server, link);
                 continue;
@@ -54,13 +52,13 @@ impl World {
         let now = self.now;
         let Process { targets, links, next_dial, .. } = self.process(from);
         let is_due = |it: &ServerId| !links.contains_key(it) && next_dial.get(it).is_none_or(|&at| at <= now);
-        for (server, addresses) in
-            Vec::from_iter(targets.iter().filter(|it| is_due(it.0)).map(|it| (*it.0, it.1.clone())))
-        {
+        for (server, addresses) in Vec::from_iter(
+            targets.iter().filter(|it| is_due(it.0)).map(|it| (*it.0, Vec::from_iter(it.1.all().cloned()))),
+        ) {
             let pause = Millis(self.rng.u64(..MAX_BACKOFF_MS));
             self.process(from).next_dial.insert(server, now + pause);
             for address in addresses {
-                self.check_dial(from, &address)?;
+                self.check_use(from, "dials", &address)?;
                 let to = self.answering(from, server, &address).filter(|&to| to != from);
                 if to.is_some_and(|to| self.shake_hands(from, to, address)) {
                     break;
@@ -75,7 +73,9 @@ impl World {
             let Host { id, site, .. } = &self.hosts[host];
             self.sites[*site].partition.as_ref().filter(|(servers, _)| servers.contains(id)).map(|_| *site)
         };
+        let [ours, theirs] = [from, to].map(|host| self.hosts[host].site);
         side(from) == side(to)
+            && (ours == theirs || !self.sites[ours].is_walled && !self.sites[theirs].is_walled)
     }
 
     fn answering(&self, from: usize, server: ServerId, address: &QuorumAddress) -> Option<usize> {
@@ -83,15 +83,13 @@ impl World {
         host_at(&address.host).filter(|&to| is_server(&self.hosts[to]) && self.are_connected(from, to))
     }
 
-    /// Whether the link's address is no target any more, or another process answers at the listed one.
-    fn has_moved(&mut self, from: usize, server: ServerId, link: &Link) -> bool {
-        let process = self.hosts[from].process.as_ref().unwrap();
-        let (book, targets) = (process.book.lock(), process.targets.get(&server).map_or(&[][..], |it| it));
-        let answers =
-            |address| book.is_listed(server, address) && self.answering(from, server, address).is_some();
-        let has_moved = !targets.contains(&link.address)
-            || !book.is_listed(server, &link.address) && targets.iter().any(answers);
-        drop(book);
+    /// Whether the table has dropped the link's address, or a process answers at the one that replaces it.
+    fn has_moved(&mut self, from: usize, server: ServerId) -> bool {
+        let Process { located, targets, .. } = self.hosts[from].process.as_ref().unwrap();
+        let has_moved = located.get(&server).is_none_or(|(_, address)| {
+            targets[&server].former.contains(address)
+                && targets[&server].addresses.iter().any(|it| self.answering(from, server, it).is_some())
+        });
         if has_moved {
             self.process(from).located.remove(&server);
         }
@@ -102,7 +100,7 @@ impl World {
     fn deliver(&mut self, from: usize, link: &mut Link) -> Result<bool, String> {
         let (server, incarnation) = (self.hosts[from].id, self.process(from).incarnation);
         let (node, now) = (self.hosts[from].disk.node, self.now);
-        if self.process(link.host).located.get(&server) != Some(&incarnation) {
+        if self.process(link.host).located.get(&server).is_none_or(|it| it.0 != incarnation) {
             return Ok(link
                 .waiting
                 .as_ref()
@@ -127,20 +125,20 @@ impl World {
             theirs.as_ref().is_some_and(|it| their_book.lock().check_peer(&caller, &it.read()).is_err())
                 || ours.as_ref().is_some_and(|state| {
                     let (state, mut book) = (state.read(), our_book.lock());
-                    theirs.is_some() && book.check_answer(&answer, Some(&address), &state).is_err()
+                    book.check_answer(&answer, Some(&address), &state).is_err()
                         || book.check_peer(&answer, &state).is_err()
                 });
         if is_refused {
             return false;
         }
-        self.process(from).located.insert(answer.server, answer.incarnation);
+        self.process(from).located.insert(answer.server, (answer.incarnation, address.clone()));
         let status = theirs.map(|it| PeerStatus::of(caller.server, caller.node, ours.is_some(), &it.read()));
         match (ours, status) {
             (None, None) => {}
             (None, Some(status)) => {
                 let Process { targets, located, .. } = self.process(to);
                 let is_trusted = if targets.contains_key(&caller.server) {
-                    located.get(&caller.server) == Some(&caller.incarnation)
+                    located.get(&caller.server).is_some_and(|it| it.0 == caller.incarnation)
                 } else {
                     !their_book.lock().is_stranger(&caller.lines, answer.server)
                 };
@@ -151,7 +149,7 @@ impl World {
             }
             (Some(_), None) => {
                 let is_trusted = !our_book.lock().is_stranger(&answer.lines, answer.server);
-                our_book.lock().reached_empty(&answer, Some(address));
+                our_book.lock().reached(answer.clone(), Place::Dialed(address), PEER_VERSION);
                 self.hosts[from].core().unwrap().peer_without_cluster(answer.server);
                 self.hear_empty(from, &answer, is_trusted);
             }
@@ -181,14 +179,13 @@ impl World {
         self.process(to).book.lock().met(&caller);
         self.process(to).next_dial.remove(&caller.server);
         let process = self.process(from);
-        process.book.lock().met(answer);
-        process.book.lock().reached(answer, Some(address.clone()));
+        process.book.lock().reached(answer.clone(), Place::Dialed(address), PEER_VERSION);
         let (frames, waiting) = (VecDeque::new(), Some((caller, now)));
-        process.links.insert(server, Link { host: to, node, frames, incarnation, address, waiting });
+        process.links.insert(server, Link { host: to, node, frames, incarnation, waiting });
         let core = self.hosts[from].core().unwrap();
         core.link_up(node, server, PEER_VERSION, now);
         if let PeerStatus::NotMember { index } = *status {
-            core.handle_not_member(LogIndex(index));
+            core.handle_not_member(node, LogIndex(index));
         }
     }
 

@@ -1,10 +1,11 @@
 //! All hosts, and the passing of time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fastrand::Rng;
+use ostler_engine::address_book::QuorumAddress;
 use ostler_engine::{
     ConnId, ConnToken, CoreEffect, EncodedAuth, FrontendId, FrontendRequests, Handshake, NumberedWrite,
     Persist, SharedState,
@@ -32,8 +33,6 @@ pub struct World {
     pub cluster: Cluster,
     pub hosts: Vec<Host>,
     pub sites: Vec<Site>,
-    /// The names of other sites that the operator has put into the files of hosts.
-    pub wrong_lines: Vec<(usize, String)>,
     /// The empty hosts that a member has accepted in this step.
     pub joining: Vec<usize>,
     /// The site that has served with each deployment, and so writes to its folder of backups.
@@ -51,6 +50,10 @@ pub struct Site {
     pub term: Option<Term>,
     /// The servers that a partition separates from all other hosts, and its end.
     pub partition: Option<(Vec<ServerId>, MonoTime)>,
+    /// Whether a firewall separates it from the other sites.
+    pub is_walled: bool,
+    /// The hosts of other sites that the operator has put into its files.
+    pub wrong_hosts: BTreeSet<usize>,
 }
 
 pub fn votes(id: ServerId) -> bool {
@@ -75,6 +78,10 @@ impl Site {
 impl World {
     /// Starts a host's server, or kills and restarts it.
     pub fn start(&mut self, host: usize) {
+        let Host { file, template, .. } = &mut self.hosts[host];
+        if let Some(template) = template {
+            file.clone_from(template);
+        }
         self.hosts[host].start(&self.cluster, self.rng.u64(1..), self.now);
     }
 
@@ -90,9 +97,12 @@ impl World {
         self.finish_joining();
         for host in running {
             if self.now.get().is_multiple_of(2 * STEP_MS)
-                && let Some(lines) = self.hosts[host].tick(&self.cluster, self.now)
+                && let Some(lines) = self.hosts[host].tick(self.rng.u8(..4) == 0, self.now)
             {
-                self.check_addresses(host, "writes", &lines)?;
+                lines
+                    .values()
+                    .flat_map(QuorumAddress::all)
+                    .try_for_each(|it| self.check_use(host, "writes", &it))?;
             }
             if self.hosts[host].serves() && self.rng.u32(..WRITE_STEPS) == 0 {
                 let (connection, received) = (ConnToken { id: ConnId(0), serial: self.now.get() }, self.now);

@@ -51,7 +51,7 @@ pub fn wait_for_refusal(ensemble: &Ensemble, id: u8, reason: &str) {
 }
 
 #[track_caller]
-fn wait_for_status(ensemble: &Ensemble, id: u8, reason: &str) {
+pub fn wait_for_status(ensemble: &Ensemble, id: u8, reason: &str) {
     wait_for(&format!("{reason:?} in the status of server {id}"), || {
         let status = run(&["status", &ensemble.address(id).to_string()]);
         let words =
@@ -221,7 +221,7 @@ fn a_conflict_outlasts_silence_and_restarts_and_ends_with_evidence() {
 }
 
 #[test]
-fn a_file_from_before_the_growth_rejoins_but_a_disk_from_then_does_not_serve() {
+fn a_file_from_before_the_growth_waits_for_its_lines_and_a_disk_from_then_does_not_serve() {
     let mut ensemble = hosts();
     start_with(&mut ensemble, 1, &[1], "");
     create(&ensemble, 1, "/before");
@@ -238,6 +238,8 @@ fn a_file_from_before_the_growth_rejoins_but_a_disk_from_then_does_not_serve() {
     ensemble.wait_until_all_vote();
     ensemble.stop(1);
     start_with(&mut ensemble, 1, &[1], "");
+    wait_for_status(&ensemble, 1, &format!("server.{}", ensemble.member(3, "participant")));
+    ensemble.configure(1, &THREE.map(|id| (id, "participant")), "");
     create(&ensemble, 1, "/grown");
     for lines in [&[1][..], &THREE] {
         ensemble.stop(1);

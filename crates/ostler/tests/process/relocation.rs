@@ -6,9 +6,9 @@ use ostler_client::connection::ConnectOptions;
 use ostler_server::backup::{Store, StoreSettings};
 use ostler_types::{CreateMode, open_acl};
 
-use crate::copies::{THREE, copy, create, start_with, znodes};
+use crate::copies::{THREE, copy, create, start_with, wait_for_refusal, wait_for_status, znodes};
 use crate::ensemble::Ensemble;
-use crate::server::{WAIT_TIMEOUT, block_on, run, wait_for};
+use crate::server::{WAIT_TIMEOUT, block_on, run, text, wait_for};
 use crate::upgrade_check::check;
 
 const COPIES: [u8; 3] = [4, 5, 6];
@@ -72,7 +72,7 @@ fn a_copy_grows_beside_its_original() {
     assert_eq!([2, 7].map(|id| znodes(&ensemble, id)), [["before", "production"], ["before", "staging"]]);
     for file in (4..=8).flat_map(|id| fs::read_dir(ensemble.server_dir(id)).unwrap()).map(Result::unwrap) {
         let text = fs::read_to_string(file.path()).unwrap_or_default();
-        assert!(!names_production(&ensemble, &text), "{file:?}: {text}");
+        assert!(file.file_name() == "log" || !names_production(&ensemble, &text), "{file:?}: {text}");
     }
 }
 
@@ -112,7 +112,7 @@ fn a_disk_that_was_copied_later_is_refused_until_it_is_emptied() {
     start_with(&mut ensemble, 6, &COPIES, "");
     // It exits if the leader's entries arrive before it has applied its own.
     wait_for("a remedy", || {
-        ["its data was copied later", "empty the data directories"]
+        ["which have gone different ways", "empty the data directories"]
             .iter()
             .any(|it| ensemble.log(6).contains(it))
     });
@@ -156,7 +156,7 @@ fn the_id_of_a_removed_server_that_still_runs_is_added_on_another_host() {
 }
 
 #[test]
-fn a_server_restarts_with_a_file_whose_other_hosts_are_all_gone() {
+fn a_file_whose_other_hosts_are_all_gone_needs_one_right_line() {
     let mut ensemble = production("");
     for (id, hosts) in [(2, [1, 5, 3]), (3, [1, 5, 6])] {
         copy(&mut ensemble, id, id + 3);
@@ -166,7 +166,84 @@ fn a_server_restarts_with_a_file_whose_other_hosts_are_all_gone() {
     }
     ensemble.stop(1);
     start_with(&mut ensemble, 1, &THREE, "");
+    wait_for_status(&ensemble, 1, &format!("server.{}", ensemble.member(6, "participant")));
+    ensemble.configure(1, &[1, 5].map(|id| (id, "participant")), "");
     create(&ensemble, 1, "/restarted");
+}
+
+#[test]
+fn the_right_lines_work_after_a_move_and_after_the_way_back() {
+    let mut ensemble = production("");
+    let restart = |ensemble: &mut Ensemble, hosts: [u8; 3]| {
+        hosts.into_iter().for_each(|id| start_with(ensemble, id, &hosts, ""));
+        hosts.into_iter().for_each(|id| wait_for_members(ensemble, id, &hosts));
+        hosts.into_iter().for_each(|id| ensemble.kill(id));
+    };
+    (1..=2).for_each(|id| ensemble.stop(id));
+    copy(&mut ensemble, 3, 6);
+    restart(&mut ensemble, [1, 2, 6]);
+    (1..=2).for_each(|id| ensemble.back_up(id, &ensemble.data_dir(id + 3)));
+    restart(&mut ensemble, COPIES);
+    THREE.into_iter().for_each(|id| ensemble.restore(id, &ensemble.data_dir(id + 3)));
+    restart(&mut ensemble, THREE);
+}
+
+#[test]
+fn a_copy_whose_lines_name_two_of_five_originals_takes_neither_and_its_status_names_them() {
+    let (original, mut ensemble) = ([1, 2, 3, 7, 8], Ensemble::numbered(vec![1, 2, 3, 1, 2, 3, 4, 5]));
+    ensemble.form(&original, "");
+    create(&ensemble, 1, "/before");
+    original.into_iter().for_each(|id| assert_eq!(znodes(&ensemble, id), ["before"]));
+    [7, 8].into_iter().for_each(|id| ensemble.stop(id));
+    THREE.into_iter().for_each(|id| copy(&mut ensemble, id, id + 3));
+    [7, 8].into_iter().for_each(|id| ensemble.start(id));
+    COPIES.into_iter().for_each(|id| start_with(&mut ensemble, id, &[4, 5, 6, 7, 8], ""));
+    create(&ensemble, 4, "/staging");
+    assert!(!config(&ensemble, 4).contains(&ensemble.spec(7, "participant")));
+    THREE.into_iter().for_each(|id| ensemble.start(id));
+    create(&ensemble, 7, "/production");
+    assert_eq!([8, 5].map(|id| znodes(&ensemble, id)), [["before", "production"], ["before", "staging"]]);
+
+    ensemble.configure(4, &COPIES.map(|id| (id, "participant")), "");
+    wait_for_status(&ensemble, 4, "ostler reconfig --remove 4,5");
+    let status = || run(&["status", &ensemble.address(4).to_string()]).status.success();
+    assert!(!status());
+    ensemble.reconfig(4, &["--remove", "4,5"]).unwrap();
+    wait_for("a good status", status);
+}
+
+#[test]
+fn print_config_names_the_lines_that_a_file_lacks() {
+    let ensemble = production("");
+    let warnings =
+        || text(&run(&["serve", ensemble.config_file(1).to_str().unwrap(), "--print-config"]).stderr);
+    assert!(!warnings().contains("server.N"), "{}", warnings());
+    ensemble.configure(1, &[1, 2].map(|id| (id, "participant")), "");
+    let expected = format!("add these lines: server.{}\n", ensemble.member(3, "participant"));
+    assert!(warnings().contains(&expected), "{}", warnings());
+}
+
+#[test]
+fn old_volumes_that_return_together_get_a_remedy() {
+    let mut ensemble = production("");
+    for id in [2, 3] {
+        copy(&mut ensemble, id, id + 3);
+        ensemble.replace_disk(id);
+        ensemble.start_until_it_serves(id);
+        ensemble.wait_until_all_vote();
+    }
+    for id in [2, 3] {
+        copy(&mut ensemble, id, id + 5);
+        ensemble.restore(id, &ensemble.data_dir(id + 3));
+    }
+    [2, 3].into_iter().for_each(|id| ensemble.start(id));
+    wait_for_refusal(&ensemble, 1, "give them back the disks that they had last");
+    for id in [2, 3] {
+        ensemble.kill(id);
+        ensemble.restore(id, &ensemble.data_dir(id + 5));
+        ensemble.start(id);
+    }
+    create(&ensemble, 2, "/after");
 }
 
 #[test]

@@ -82,21 +82,21 @@ fn the_links_leave_a_host_that_is_no_longer_the_servers() {
 
 #[test]
 fn a_caller_is_read_only_while_the_table_names_its_address() {
-    let (mut one, mut two, port) = (first(false), Server::new(2), ClosedPort::new());
-    two.peers.set_targets(vec![one.target()]);
-    two.wait_up(1);
-    // Server 1 closes the link unread: at first it has no address for the caller, and later another one.
-    for unnamed in [Vec::new(), vec![PeerTarget { addresses: vec![elsewhere(&port)], ..two.target() }]] {
-        one.peers.set_targets(unnamed);
-        two.wait_down(1);
-        two.wait_up(1);
-        two.send(&one, b"unread");
-        two.wait_down(1);
+    let port = ClosedPort::new();
+    for table in [Vec::new(), vec![PeerTarget::new(2.into(), vec![elsewhere(&port)])]] {
+        let (mut one, mut two) = (first(false), Server::new(2));
         one.peers.set_targets(vec![two.target()]);
-        one.wait_up(2);
+        two.peers.set_targets(vec![one.target()]);
         two.wait_up(1);
-        assert_eq!(two.send(&one, b"read"), Sent::Queued);
+        two.send(&one, b"read");
         assert_eq!(one.wait_frames(2, 1), ["read"]);
+        one.peers.set_targets(table);
+        two.wait_down(1);
+        two.wait_up(1);
+        assert_eq!(two.send(&one, b"unread"), Sent::Queued);
+        while let Ok(event) = one.events.recv_timeout(Duration::from_millis(100)) {
+            assert!(!matches!(&event, PeerEvent::Frames { frames, .. } if !frames.is_empty()), "{event:?}");
+        }
     }
 }
 

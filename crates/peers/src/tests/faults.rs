@@ -33,6 +33,14 @@ fn read_greeting(stream: &mut TcpStream) -> Greeting {
     Greeting::decode(&payload).unwrap()
 }
 
+/// Returns server 1, and a server 2 that it has found and that does not dial.
+fn with_second_found() -> (Server, Server) {
+    let (mut one, two) = (Server::new(1), Server::new(2));
+    one.peers.set_targets(vec![two.target()]);
+    one.wait_up(2);
+    (one, two)
+}
+
 /// Returns a connection to `server` with a completed handshake as server 2.
 fn link_to(server: &Server) -> TcpStream {
     let (stream, answer) = introduce(server, hello(2, server.server_id));
@@ -154,7 +162,7 @@ fn accept_with(listener: &TcpListener, to: u8, version: u16) -> TcpStream {
 #[test]
 fn corrupt_frames_close_the_link_and_are_logged_once() {
     let log = Log::start();
-    let mut one = Server::new(1);
+    let (mut one, _two) = with_second_found();
     for _ in 0..3 {
         let mut stream = link_to(&one);
         let good = [&frame_header(b"good")[..], b"good"].concat();
@@ -174,7 +182,7 @@ fn corrupt_frames_close_the_link_and_are_logged_once() {
 #[test]
 fn impossible_lengths_end_the_link_before_any_payload_comes() {
     let log = Log::start();
-    let one = Server::new(1);
+    let (one, _two) = with_second_found();
     for (length, text) in [(0u32, "0"), (u32::MAX, "4294967295"), (MAX_FRAME_BYTES as u32 + 1, "67174401")] {
         let mut stream = link_to(&one);
         stream.write_all(&[length.to_le_bytes(), [0; 4]].concat()).unwrap();

@@ -60,8 +60,8 @@ fn the_event_callback_may_use_the_handle() {
         Arc::new(Peers::start(PeerSettings::default(), vec![listener], myself(2), everybody, echo).unwrap());
     handle.set(Arc::downgrade(&two)).unwrap();
     two.set_targets(vec![one.target()]);
-    assert_eq!(one.wait_frames(2, 1), ["up"]);
     one.peers.set_targets(vec![target(2, two.addresses()[0])]);
+    assert_eq!(one.wait_frames(2, 1), ["up"]);
     one.wait_up(2);
     for n in 0..100_u8 {
         let frame = Bytes::from(vec![n; 1 + usize::from(n)]);
@@ -278,17 +278,15 @@ fn of_several_addresses_one_that_answers_is_enough() {
 fn a_name_is_looked_up() {
     let (mut one, two) = (Server::new(1), Server::new(2));
     let address = PeerAddress { host: "localhost".to_owned(), port: two.address().port() };
-    one.peers.set_targets(vec![PeerTarget { server_id: 2.into(), addresses: vec![address] }]);
+    one.peers.set_targets(vec![PeerTarget::new(2.into(), vec![address])]);
     one.wait_up(2);
 }
 
 #[test]
-fn the_membership_is_notified_whichever_side_dials() {
+fn the_membership_is_notified_of_a_caller_that_is_not_read() {
     let (meets, met) = std::sync::mpsc::channel();
-    let one = Server::asking(PeerSettings::default(), myself(1), Arc::new(Meeting(meets)));
-    let (two, three) = (Server::new(2), Server::new(3));
-    one.peers.set_targets(vec![two.target()]);
+    let (one, two) =
+        (Server::asking(PeerSettings::default(), myself(1), Arc::new(Meeting(meets))), Server::new(2));
+    two.peers.set_targets(vec![one.target()]);
     assert_eq!(met.recv_timeout(TEST_TIMEOUT), Ok(2.into()));
-    three.peers.set_targets(vec![one.target()]);
-    while met.recv_timeout(TEST_TIMEOUT).unwrap() != 3.into() {}
 }

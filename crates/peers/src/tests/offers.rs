@@ -1,5 +1,6 @@
 //! Servers that can dial, but cannot be dialed.
 
+use ostler_config::ListenAddress;
 use ostler_testkit::ports::Ports;
 
 use super::*;
@@ -84,8 +85,8 @@ fn either_server_can_restart_and_refused_dials_prove_no_exit() {
 
 #[test]
 fn a_link_moves_to_a_dialed_connection_without_loss_when_the_server_becomes_reachable() {
-    let (mut one, mut two, _port) = linked();
-    one.peers.set_targets(vec![two.target()]);
+    let (mut one, mut two, port) = linked();
+    two.peers.listen_also(vec![ListenAddress { host: Some("127.0.0.1".to_owned()), port: port.0[0] }]);
     let (began, mut sent) = (Instant::now(), 0_u32);
     let route = |one: &Server| one.peers.links.linked.lock()[&2.into()].route;
     let mut is_moved = false;

@@ -51,7 +51,7 @@ fn another_cluster() {
 #[test]
 fn nothing_in_common() {
     let log = Log::start();
-    let settings = PeerSettings { versions: Versions { oldest: 13, newest: 14 }, ..PeerSettings::default() };
+    let settings = PeerSettings { versions: Versions { oldest: 14, newest: 15 }, ..PeerSettings::default() };
     refused(
         &log,
         &Server::new(1),
@@ -59,9 +59,9 @@ fn nothing_in_common() {
         concat!(
             "server 1 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks the peer protocol 12, but server 2 (ostler ",
+            ") speaks the peer protocol 12 to 13, but server 2 (ostler ",
             env!("CARGO_PKG_VERSION"),
-            ") speaks 13 to 14; remedy: upgrade through a release that speaks both"
+            ") speaks 14 to 15; remedy: upgrade through a release that speaks both"
         ),
     );
 }
@@ -165,20 +165,24 @@ fn refusal_by_the_membership() {
 #[test]
 fn refusal_by_the_membership_of_the_dialing_server() {
     let log = Log::start();
-    let (mut one, two) = (refusing(RefusalCode::Data, "its log is too short"), Server::new(2));
+    let (one, two) = (refusing(RefusalCode::Data, "its log is too short"), Server::new(2));
     one.peers.set_targets(vec![two.target()]);
     log.wait(&format!(
         "peer connection failed: this server refuses {}: its log is too short server=2\n",
         two.address()
     ));
-    assert!(one.events.try_recv().is_err());
-    one.passed.clear();
+    let event = one.next_event("the refusal", Instant::now());
+    assert!(
+        matches!(&event, PeerEvent::Unreachable { reason } if reason == "its log is too short"),
+        "{event:?}"
+    );
 }
 
 #[test]
 fn an_id_whose_first_owner_is_connected() {
     let log = Log::start();
     let (mut one, first) = (Server::new(1), Server::new(2));
+    one.peers.set_targets(vec![first.target()]);
     first.peers.set_targets(vec![one.target()]);
     assert_eq!(first.peers.send(0, vec!["x".into()], Delivery::MayDrop), Sent::NoLink);
     let mut first = first;

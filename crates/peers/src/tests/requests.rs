@@ -81,6 +81,7 @@ impl Relayed {
         let answering = Server::asking(with_a_secret(), myself(2), Arc::new(Meeting(meets)));
         answering.peers.answer_with(Arc::new(|question| question.to_vec()));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        answering.peers.set_targets(vec![asking.target()]);
         asking.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
         let link = relay(&listener, answering.address(), u64::MAX);
         asking.wait_up(2);

@@ -57,6 +57,13 @@ fn sender(len: usize) -> (Server, SnapshotInfo) {
     (one, info)
 }
 
+/// Server 2, whose address the sender has.
+fn receiver(sender: &Server) -> Server {
+    let two = Server::new(2);
+    sender.peers.set_targets(vec![two.target()]);
+    two
+}
+
 /// Forwards connections to `server`, and cuts each after `lives()` bytes from the server.
 fn proxy(server: SocketAddr, mut lives: impl FnMut() -> usize + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -121,7 +128,7 @@ impl Server {
 #[test]
 fn a_snapshot_arrives_and_its_progress_is_reported() {
     let (one, info) = sender(40 << 20);
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![one.target()]);
     let store = store(&SimDisk::new(2));
     two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
@@ -144,7 +151,7 @@ fn a_repeatedly_cut_transfer_resumes_at_its_offset() {
     let (one, info) = sender(6 << 20);
     let mut cuts = [100, 300, 1 << 10, 700_000, 5, 600_000].into_iter().cycle();
     let address = proxy(one.address(), move || cuts.next().expect("it has no end"));
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![target(1, address)]);
     let disk = SimDisk::new(2);
     let store = store(&disk);
@@ -189,7 +196,7 @@ fn bytes_changed_on_their_way_are_fetched_again() {
             });
         }
     });
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![target(1, address)]);
     let store = store(&SimDisk::new(2));
     for _ in 0..4 {
@@ -203,7 +210,7 @@ fn bytes_changed_on_their_way_are_fetched_again() {
 fn attempts_that_bring_nothing_are_given_up() {
     let (one, info) = sender(1 << 20);
     let address = proxy(one.address(), || 250);
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![target(1, address)]);
     let disk = SimDisk::new(2);
     let store = store(&disk);
@@ -227,7 +234,7 @@ fn wait_empty(disk: &SimDisk) {
 #[test]
 fn failed_fetches_report_their_cause() {
     let (one, info) = sender(10);
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![one.target()]);
     let disk = SimDisk::new(2);
     let store = store(&disk);
@@ -264,7 +271,7 @@ fn a_new_fetch_cancels_the_one_in_progress() {
     let (one, info) = sender(8 << 20);
     // The first fetch stalls.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     let disk = SimDisk::new(2);
     let store = store(&disk);
     two.peers.set_targets(vec![target(1, silent.local_addr().unwrap())]);
@@ -285,7 +292,7 @@ fn a_slow_rate_still_moves() {
         PeerSettings { snapshot_bytes_per_second: NonZeroU64::new(1 << 20), ..PeerSettings::default() };
     let one = Server::with(settings, myself(1), PeerStatus::Member);
     one.peers.serve_snapshots(store_of_one);
-    let mut two = Server::new(2);
+    let mut two = receiver(&one);
     two.peers.set_targets(vec![one.target()]);
     let store = store(&SimDisk::new(2));
     two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
@@ -300,6 +307,7 @@ fn an_authenticated_snapshot_arrives_in_one_attempt_at_the_configured_rate() {
     let settings = PeerSettings { snapshot_bytes_per_second: NonZeroU64::new(40 << 10), ..with_a_secret() };
     let [one, mut two] = [1, 2].map(|id| Server::with(settings.clone(), myself(id), PeerStatus::Member));
     one.peers.serve_snapshots(store_of_one);
+    one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
     let (store, since) = (store(&SimDisk::new(2)), Instant::now());
     two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());

@@ -18,6 +18,7 @@ pub(super) fn relay(listener: &TcpListener, to: SocketAddr, limit: u64) -> [TcpS
 fn stalled() -> (Server, Server, TcpListener, [TcpStream; 2]) {
     let [mut one, mut two] = [1, 2].map(|id| Server::with(with_a_secret(), myself(id), PeerStatus::Member));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    two.peers.set_targets(vec![one.target()]);
     one.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
     let sockets = relay(&listener, two.address(), 200_000);
     one.wait_up(2);

@@ -11,6 +11,7 @@ use ostler_config::{EnsembleConfig, ServerConfig};
 use ostler_datadir::member::Member;
 use ostler_datadir::recovery::{self, Recovered, RecoveryError};
 use ostler_datadir::{autocreate, new_tree, take_over};
+use ostler_engine::address_book::Policy;
 use ostler_engine::identity::SoleVoter;
 use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupState, Uninitialized};
 use ostler_peers::{Myself, NameDefault, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
@@ -24,8 +25,8 @@ use ostler_types::{NodeId, Zxid};
 
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
-use crate::core::peer_addresses::{PeerAddressBook, PeerPolicy};
-use crate::core::server_lines::has_configured_secret;
+use crate::core::peer_addresses::PeerAddressBook;
+use crate::core::server_lines::{admits_prospects, has_configured_secret};
 use crate::limits::memory::{Memory, Purpose, Sizes};
 use crate::messages::CoreEvent;
 use ostler_datadir::recovery::RecoveryLimits;
@@ -309,11 +310,8 @@ fn resume(
         .data
         .is_sole_voter()
         .then(|| SoleVoter::new(NodeId(recovered.data.identity.node_id), &recovered.data.state));
-    let accepted = recovery::data_paths(&config.data).accepted_lines().map_err(RecoveryError::from)?;
-    let address_book = Arc::new(PeerAddressBook::new(
-        ensemble.clone(),
-        PeerPolicy { sole_voter, accepted, ..policy(config) },
-    ));
+    let address_book =
+        Arc::new(PeerAddressBook::new(ensemble.clone(), Policy { sole_voter, ..policy(config) }));
     let myself = introduction.of_data(&recovered.data, &address_book);
     let (peers, _) = start_peers(config, ensemble, directory, (myself, &address_book), sender, certificates)?;
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
@@ -347,18 +345,17 @@ impl LocalIdentity<'_> {
     }
 
     fn of_data(&self, recovered: &ostler_node::Recovered, address_book: &PeerAddressBook) -> Myself {
-        let (identity, members) = (recovered.identity, address_book.introduction_text(&recovered.state));
+        let (identity, members) = (recovered.identity, address_book.introduce(recovered));
         self.of(Some(identity), NodeId(identity.node_id), recovered.last(), members)
     }
 }
 
-fn policy(config: &ServerConfig) -> PeerPolicy {
-    let from_any_address = config.quorum.from_any_address.clone();
-    PeerPolicy {
+fn policy(config: &ServerConfig) -> Policy {
+    Policy {
         has_reconfig: config.reconfig_enabled,
-        is_migration_trial: config.sessions.is_migration_trial,
-        from_any_address,
-        ..PeerPolicy::default()
+        admits_prospects: admits_prospects(config),
+        from_any_address: config.quorum.from_any_address.clone(),
+        sole_voter: None,
     }
 }
 

@@ -298,8 +298,7 @@ impl CoreThread {
             CoreEvent::Peer(event) => self.peer(event, now),
             CoreEvent::ServerLines(lines) => {
                 if let Some((_, address_book)) = &self.peers {
-                    address_book.book().lock().edit(lines.clone());
-                    self.membership.set_configured(lines);
+                    address_book.book().lock().edit(lines);
                 }
             }
             CoreEvent::Persisted(number) => {
@@ -397,7 +396,7 @@ impl CoreThread {
                 // The server may serve before the next tick, and refuses writes if it is full and knows of no space elsewhere.
                 self.exchange_disk_state(now);
                 if let PeerStatus::NotMember { index } = standing {
-                    self.core.handle_not_member(LogIndex(index));
+                    self.core.handle_not_member(node, LogIndex(index));
                 }
             }
             PeerEvent::Down { server_id, node_id } => {
@@ -515,20 +514,16 @@ impl CoreThread {
         for (server, conflict) in conflicts {
             self.core.record_conflict(server, conflict, now);
         }
-        address_book.observe(&self.status.lock());
+        address_book.observe(&self.status.lock(), peers, now);
         address_book.update_peers(peers);
-        if let Some((lines, accepted)) = self.lines.as_mut().zip(address_book.book().lock().take_accepted()) {
-            lines.store(accepted);
-        }
-        let isolation = address_book.isolation();
-        if self.resources.faults().set_isolation(isolation)
+        let isolation = address_book.isolation(now);
+        if self.resources.faults().set_isolation(isolation.as_ref())
             && let Some(reason) = isolation
         {
-            tracing::warn!("this server may have been moved or copied: {reason}");
+            tracing::warn!("this server has no quorum: {reason}");
         }
-        self.membership.allow_writes(address_book.may_rewrite_file());
-        let state = self.state.read();
-        self.membership.observe(state.membership(), state.last_zxid());
+        self.membership.observe(self.state.read().membership());
+        self.membership.rewrite(address_book.book());
         // Until it serves, the server may be replaying older memberships.
         if let Some(acceptor) = self.acceptor.as_ref().filter(|_| self.core.is_serving())
             && let Some(port) = self.membership.take_new_port()

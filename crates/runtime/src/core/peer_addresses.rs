@@ -1,31 +1,25 @@
 //! Connects the [`AddressBook`] with the peer transport, and words its refusals.
 //!
 //! A reconfig may change the addresses of any or all servers, and each must stay reachable while only some have applied
-//! the change. So each server opens its new ports as soon as the change is proposed, keeps the old ones, and announces
-//! its own address. Its peers try every port that it has had on its host.
+//! the change. So each server opens its new ports as soon as the change is proposed, and keeps the old ones.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use ostler_config::EnsembleConfig;
-use ostler_engine::address_book::{AcceptedLines, AddressBook, Introduction, Objection, SharedAddressBook};
-use ostler_engine::identity::{self, DISCARD, Location, SoleVoter};
-use ostler_engine::{CoreStatus, SharedState};
+use ostler_engine::address_book::{
+    AddressBook, Introduction, Isolation, Objection, Place, Policy, SharedAddressBook, Target,
+};
+use ostler_engine::identity::{DISCARD, Location};
+use ostler_engine::{CoreStatus, SharedState, last_boot};
 use ostler_peers::{Hello, KnownServers, PeerAddress, PeerStatus, PeerTarget, Peers, Refusal, RefusalCode};
-use ostler_tree::State;
 use ostler_types::member::ServerSpec;
-use ostler_types::{NodeId, ServerId};
+use ostler_types::time::{Millis, MonoTime};
+use ostler_types::{LogIndex, NodeId, ServerId, Term};
 use parking_lot::Mutex;
 
-const ISOLATED: &str = "its server.N lines name other hosts than the members in its data, so it contacts only the servers in \
-    its lines; if the lines are out of date, correct them. If the hosts are new, start the disks of a majority there, with \
-    the same lines. If the data is a single copy, or the others are lost, make it a cluster of its own with `ostler recover`";
-static COPIED_LATER: LazyLock<String> = LazyLock::new(|| {
-    format!(
-        "its data was copied later than that of the servers in its server.N lines, which have gone on without its last writes; \
-         to join them, {DISCARD}. If it belongs to another ensemble, correct the lines"
-    )
-});
+/// Time in which servers that start together have linked, wherever they are.
+const ELECTION_MS: Millis = Millis(2_000);
 
 /// Supplies the peer transport with addresses to dial, and checks the membership of connecting servers.
 pub struct PeerAddressBook {
@@ -34,20 +28,9 @@ pub struct PeerAddressBook {
     /// The replicated state; `None` while this server is uninitialized.
     state: Mutex<Option<SharedState>>,
     published: Mutex<Published>,
-    from_any_address: Vec<ServerId>,
     has_leader: AtomicBool,
-    has_known_leader: AtomicBool,
-}
-
-/// The facts, other than the lines, that decide which peers count.
-#[derive(Default)]
-pub struct PeerPolicy {
-    pub(crate) has_reconfig: bool,
-    pub(crate) is_migration_trial: bool,
-    pub(crate) from_any_address: Vec<ServerId>,
-    pub(crate) sole_voter: Option<SoleVoter>,
-    /// The record in the data directory.
-    pub(crate) accepted: Option<AcceptedLines>,
+    /// The time since which the core has known no leader.
+    leaderless_since: Mutex<Option<MonoTime>>,
 }
 
 /// The values last passed on.
@@ -58,19 +41,15 @@ struct Published {
 }
 
 impl PeerAddressBook {
-    pub fn new(config: EnsembleConfig, policy: PeerPolicy) -> PeerAddressBook {
-        let book =
-            AddressBook::new(config.server_id, config.servers.clone(), policy.has_reconfig, policy.accepted)
-                .with_sole_voter(policy.sole_voter)
-                .with_migration_trial(policy.is_migration_trial);
+    pub fn new(config: EnsembleConfig, policy: Policy) -> PeerAddressBook {
+        let book = AddressBook::new(config.server_id, config.servers.clone(), policy);
         PeerAddressBook {
             config,
             book: Arc::new(Mutex::new(book)),
             state: Mutex::new(None),
             published: Mutex::default(),
-            from_any_address: policy.from_any_address,
             has_leader: AtomicBool::new(false),
-            has_known_leader: AtomicBool::new(false),
+            leaderless_since: Mutex::new(None),
         }
     }
 
@@ -79,49 +58,55 @@ impl PeerAddressBook {
     }
 
     /// Returns the announcement of this server, once it has this data.
-    pub(crate) fn introduction_text(&self, state: &State) -> String {
+    pub(crate) fn introduce(&self, data: &ostler_node::Recovered) -> String {
         let mut book = self.book.lock();
-        book.observe(state.membership());
+        book.set_first_deployment(data.identity.first_deployment());
+        book.observe_boot(last_boot(self.config.server_id, &data.state, &data.log_tail.entries));
+        book.observe(data.state.membership());
         ostler_node::introduction_text(&book, self.config.server_id)
     }
 
-    pub(crate) fn observe(&self, status: &CoreStatus) {
+    /// Follows the core, and ends the links that its state now speaks against.
+    pub(crate) fn observe(&self, status: &CoreStatus, peers: &Peers, now: MonoTime) {
         // A server that has yielded, or waits for a majority, is no rival. Its operator may still have to edit its lines.
         let has_leader = status.leader.is_some() && status.expansion.is_none();
         self.has_leader.store(has_leader, Ordering::Relaxed);
-        self.has_known_leader.fetch_or(has_leader, Ordering::Relaxed);
-        self.observe_membership();
-        if status.serving {
-            self.book.lock().confirm();
-        }
-    }
-
-    fn observe_membership(&self) {
-        if let Some(state) = self.state() {
-            let state = state.read();
-            self.book.lock().observe(state.membership());
-        }
+        let since = &mut *self.leaderless_since.lock();
+        *since = status.leader.is_none().then(|| since.unwrap_or(now));
+        let Some(state) = self.state() else { return };
+        let (state, mut book) = (state.read(), self.book.lock());
+        book.observe(state.membership());
+        book.observe_boot(last_boot(self.config.server_id, &state, &[]));
+        book.outdated_links(&state).into_iter().for_each(|server| peers.redial(server));
     }
 
     fn state(&self) -> Option<SharedState> {
         self.state.lock().clone()
     }
 
-    /// Returns the cause and the remedy if stored members are not contacted.
-    pub(crate) fn isolation(&self) -> Option<&'static str> {
-        let book = self.book.lock();
-        book.is_isolated().then(|| if book.has_other_history() { COPIED_LATER.as_str() } else { ISOLATED })
-    }
-
-    /// Whether the membership may replace the lines in the file. A server that no leader has contacted may be a clone.
-    pub(crate) fn may_rewrite_file(&self) -> bool {
-        self.has_known_leader.load(Ordering::Relaxed) && self.book.lock().may_rewrite_file()
+    /// Returns the cause and the remedy if the lines or the disks are why there is no quorum.
+    pub(crate) fn isolation(&self, now: MonoTime) -> Option<String> {
+        self.leaderless_since.lock().filter(|&since| now.since(since) >= ELECTION_MS)?;
+        Some(match self.book.lock().isolation()? {
+            Isolation::OtherHosts(stored) => format!(
+                "its server.N lines name other hosts than the members in its data, and it contacts only the servers in its lines; if the \
+                 hosts are new, start the disks of a majority there, with the same lines. If the data is a single copy, or the others are \
+                 lost, make it a cluster of its own with `ostler recover`. If the lines are out of date, correct them. Its data has {}",
+                ostler_node::list_lines(&stored)
+            ),
+            Isolation::OtherDisks(servers) => format!(
+                "voters ({}) run with other disks than those that hold their votes; give them back the disks that they had last. If those \
+                 are lost, make this server's data a new cluster with `ostler recover`, and start the others empty",
+                Vec::from_iter(servers.iter().map(|server| format!("server {server}"))).join(", ")
+            ),
+        })
     }
 
     /// Uses the membership in `state` from now on.
     pub fn set_state(&self, state: SharedState) {
-        *self.state.lock() = Some(state);
-        self.observe_membership();
+        let applied = state.read();
+        self.book.lock().observe(applied.membership());
+        *self.state.lock() = Some(state.clone());
     }
 
     /// Passes changed dial targets and this server's own addresses to the peer transport.
@@ -129,15 +114,10 @@ impl PeerAddressBook {
         let is_initialized = self.state().is_some();
         let (book, published) = (&mut *self.book.lock(), &mut *self.published.lock());
         let Some(targets) = book.take_targets() else { return };
-        let target =
-            |(&server_id, addresses): (_, &Vec<_>)| PeerTarget { server_id, addresses: addresses.clone() };
-        let targets = Vec::from_iter(targets.iter().map(target));
+        let target = |(server_id, Target { addresses, former })| PeerTarget { server_id, addresses, former };
+        let targets = Vec::from_iter(targets.into_iter().map(target));
         if is_initialized {
             peers.set_members(ostler_node::introduction_text(book, self.config.server_id));
-        }
-        if published.targets != targets {
-            published.targets.clone_from(&targets);
-            peers.set_targets(targets);
         }
         let own = book.own_lines();
         if published.own != own {
@@ -145,6 +125,10 @@ impl PeerAddressBook {
             let lines = own.iter().chain([self.config.this()]);
             peers.listen_also(lines.flat_map(|line| self.config.quorum_listen_of(line)).collect());
             published.own = own;
+        }
+        if published.targets != targets {
+            published.targets.clone_from(&targets);
+            peers.set_targets(targets);
         }
     }
 
@@ -162,9 +146,14 @@ impl PeerAddressBook {
             ),
             Objection::FormerHost(address) => format!(
                 "server {server} has moved away from {address}, and the process there has an old copy of its data; stop that \
-                 process, and correct the line server.{server}. To move the server back, on that host, {DISCARD}, and then \
-                 change its address"
+                 process, and correct the line server.{server} on server {own}. To move the server back, give all servers \
+                 that address, and give that host the disk that the server had last, or an empty one"
             ),
+            Objection::EditedLine(address) => {
+                format!(
+                    "the line server.{server} on server {own} no longer has {address}; correct it if it should"
+                )
+            }
         };
         Refusal { code: RefusalCode::Data, reason }
     }
@@ -172,7 +161,13 @@ impl PeerAddressBook {
 
 fn introduction(hello: &Hello) -> Introduction {
     let from = &hello.from;
-    ostler_node::introduction((from.server_id, NodeId(from.node_id)), from.incarnation, &from.members)
+    let last_entry = (LogIndex(from.last_index), Term(from.last_term));
+    ostler_node::introduction(
+        (from.server_id, NodeId(from.node_id)),
+        from.incarnation,
+        last_entry,
+        &from.members,
+    )
 }
 
 impl KnownServers for PeerAddressBook {
@@ -198,12 +193,8 @@ impl KnownServers for PeerAddressBook {
         self.book.lock().met(&introduction(hello));
     }
 
-    fn reached(&self, hello: &Hello, address: Option<&PeerAddress>) {
-        let (peer, mut book) = (introduction(hello), self.book.lock());
-        match hello.from.cluster_id {
-            Some(_) => book.reached(&peer, address.cloned()),
-            None => book.reached_empty(&peer, address.cloned()),
-        }
+    fn reached(&self, hello: &Hello, place: Place, version: u16) {
+        self.book.lock().reached(introduction(hello), place, version);
     }
 
     fn lost(&self, server_id: ServerId) {
@@ -215,8 +206,7 @@ impl KnownServers for PeerAddressBook {
     }
 
     fn admits(&self, server_id: ServerId, location: Location) -> bool {
-        let is_observer = self.book.lock().is_observer(server_id);
-        identity::admits(location, is_observer || self.from_any_address.contains(&server_id))
+        self.book.lock().admits(server_id, location)
     }
 
     fn is_stranger(&self, hello: &Hello, dialed: ServerId) -> bool {
@@ -228,11 +218,11 @@ impl KnownServers for PeerAddressBook {
     }
 
     fn homes(&self, server_id: ServerId) -> Vec<PeerAddress> {
-        self.book.lock().known_addresses(server_id)
+        self.book.lock().addresses(server_id)
     }
 
     fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
-        self.book.lock().may_receive_secret(server_id, address)
+        self.book.lock().is_member_at(server_id, address)
     }
 
     fn is_listed(&self, server_id: ServerId, address: &PeerAddress) -> bool {
@@ -250,7 +240,7 @@ impl KnownServers for PeerAddressBook {
             return None;
         }
         // The secret is sent only to stored addresses. At others, it would lock this server out.
-        if !self.book.lock().is_trusted() {
+        if !self.book.lock().is_at_home() {
             return None;
         }
         let others = members.iter().filter(|(server, _)| **server != self.config.server_id);
@@ -261,7 +251,6 @@ impl KnownServers for PeerAddressBook {
 #[cfg(test)]
 pub(crate) mod tests {
     use ostler_peers::testing::hello;
-    use ostler_testkit::ports::Ports;
     use ostler_tree::{Command, Member};
     use ostler_types::Slot;
 
@@ -290,7 +279,7 @@ pub(crate) mod tests {
     }
 
     fn address_book() -> PeerAddressBook {
-        PeerAddressBook::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]), PeerPolicy::default())
+        PeerAddressBook::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]), Policy::default())
     }
 
     /// A state whose members have these lines. The first `joined` of them have a node.
@@ -323,10 +312,9 @@ pub(crate) mod tests {
         assert_eq!(address_book.homes(2.into()), [at("b")]);
         assert!(!address_book.is_home(2.into(), &at("b")), "it is only configured");
         address_book.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));
-        address_book.met(&hello(2, "self=y:1:9"));
         assert_eq!(
             [2, 3, 4].map(|id: u8| address_book.homes(id.into())),
-            [vec![at("x"), at("b")], vec![at("c")], vec![]]
+            [vec![at("b")], vec![at("c")], vec![]]
         );
         assert_eq!(
             ["x", "b", "y", "a"].map(|host| address_book.is_home(2.into(), &at(host))),
@@ -338,7 +326,7 @@ pub(crate) mod tests {
     fn only_the_first_voter_makes_a_secret_and_only_for_members_that_are_settled() {
         let lines = ["a:1:9:observer", "b:1:9", "c:1:9"];
         let agrees = |server, state: SharedState| {
-            let address_book = PeerAddressBook::new(config_of(server, &lines), PeerPolicy::default());
+            let address_book = PeerAddressBook::new(config_of(server, &lines), Policy::default());
             address_book.set_state(state);
             address_book.to_agree_with()
         };
@@ -348,22 +336,5 @@ pub(crate) mod tests {
         let changing = state_with(&lines, 3);
         changing.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(7) }, None);
         assert_eq!(agrees(2, changing), None);
-    }
-
-    #[test]
-    fn a_server_whose_line_changes_opens_and_announces_its_new_port() {
-        let ((one, mut two), ports) = (ostler_peers::testing::pair(), Ports::reserve(1).unwrap());
-        let mut lines = [&one, &two].map(|server| format!("{}:9", server.peers.addresses()[0]));
-        let address_book = PeerAddressBook::new(config_of(1, &lines), PeerPolicy::default());
-        address_book.set_state(state_with(&lines, 2));
-        assert!(address_book.book().lock().confirm());
-        lines[0] = format!("127.0.0.1:{}:9", ports[0]);
-        address_book.set_state(state_with(&lines, 2));
-        address_book.update_peers(&one.peers);
-        let moved =
-            PeerTarget { server_id: 1.into(), addresses: PeerAddress::all(&spec(&lines[0])).collect() };
-        two.peers.set_targets(Vec::new());
-        two.peers.set_targets(vec![moved]);
-        assert_eq!(ostler_node::own_line(&two.wait_up(1).from.members), Some(spec(&lines[0])));
     }
 }

@@ -5,7 +5,6 @@ use std::thread::JoinHandle;
 
 use ostler_config::ServerConfig;
 use ostler_datadir::recovery;
-use ostler_engine::address_book::AcceptedLines;
 use ostler_engine::{Core, SharedState};
 use ostler_node::{DataError, DataPaths, LinesRecord, LinesSettings, LinesWatch};
 use ostler_platform::log_rate_limit::{self, Line};
@@ -28,6 +27,11 @@ pub(crate) fn has_configured_secret(config: &ServerConfig) -> bool {
     config.quorum.secret_file.is_some() || config.quorum.logins.is_some()
 }
 
+/// Whether a server that is no member yet may serve as a learner.
+pub(crate) fn admits_prospects(config: &ServerConfig) -> bool {
+    has_configured_secret(config) && !config.sessions.is_migration_trial
+}
+
 impl LinesTask {
     /// Returns `None` without server lines.
     pub fn open(
@@ -46,7 +50,7 @@ impl LinesTask {
         };
         Ok(Some(LinesTask {
             watch: LinesWatch::open(settings, core, paths.conflicts()?, &paths, &mut warn, now),
-            admits_prospects: has_configured_secret(config) && !config.sessions.is_migration_trial,
+            admits_prospects: admits_prospects(config),
             paths,
             writer: None,
             queued: Vec::new(),
@@ -55,10 +59,6 @@ impl LinesTask {
 
     pub(crate) fn admits_prospects(&self) -> bool {
         self.admits_prospects
-    }
-
-    pub(crate) fn store(&mut self, accepted: AcceptedLines) {
-        self.queued.push(LinesRecord::Accepted(accepted));
     }
 
     pub(crate) fn run_if_due(
@@ -79,7 +79,7 @@ impl LinesTask {
         let notice = self.watch.notice();
         if faults.set_lines_notice(notice) {
             match notice {
-                Some(notice) => tracing::warn!("{notice}"),
+                Some(notice) => tracing::warn!("{}", notice.text),
                 None => tracing::info!("the server.N lines match the members"),
             }
         }

@@ -182,11 +182,14 @@ fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Mem
     ensemble.servers.iter().map(member).collect()
 }
 
-/// Whether a single server adds the other servers of its lines by itself: always, unless `reconfig` has removed them.
+/// Whether a single server adds the other servers of its lines by itself: always, unless `reconfig` has removed them or is adding them.
 pub(super) fn adopts_all_lines(
     config: &ServerConfig,
     data: &ostler_node::Recovered,
 ) -> Result<bool, RecoveryError> {
+    if config.ensemble.as_ref().is_some_and(|ensemble| ensemble.has_pending_lines()) {
+        return Ok(false);
+    }
     // The file has a later version than the data if the disk was rolled back to before the others were added.
     let members = data.state.membership();
     let is_outdated = |version| members.members.len() == 1 && version > members.version;

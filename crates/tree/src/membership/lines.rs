@@ -8,7 +8,7 @@ use ostler_types::member::ServerSpec;
 use ostler_types::quorum::Quorum;
 use ostler_types::{ServerId, SessionId, Slot};
 
-use super::{Member, Membership, PendingChange};
+use super::{Member, Membership, PendingChange, has_address};
 
 /// The `server.N` lines of one file.
 pub type ServerLines = BTreeMap<ServerId, ServerSpec>;
@@ -107,6 +107,13 @@ impl Membership {
     }
 }
 
+/// Returns the lines of the other `members` that the file of `own` lacks, or has with other quorum addresses.
+pub fn missing_lines(mut members: ServerLines, own: ServerId, file: &ServerLines) -> ServerLines {
+    let is_listed = |id, member: &ServerSpec| file.get(&id).is_some_and(|line| peers(line) == peers(member));
+    members.retain(|&id, member| id != own && has_address(member) && !is_listed(id, member));
+    members
+}
+
 /// Whether the file of `own` equals `list`. Its own line needs only the same role if `is_listen_address` holds for it.
 fn is_same_list(
     (own, file): (ServerId, &ServerLines),
@@ -120,12 +127,13 @@ fn is_same_list(
 }
 
 /// Whether two lines lead to different ports. A line may omit the client address, and the election port is never opened.
-fn is_moved(line: &ServerSpec, member: &ServerSpec) -> bool {
-    let peers = |spec: &ServerSpec| -> Vec<_> {
-        spec.addresses.iter().map(|it| (it.host.to_ascii_lowercase(), it.quorum_port)).collect()
-    };
+pub fn is_moved(line: &ServerSpec, member: &ServerSpec) -> bool {
     !line.has_wildcard() && !member.has_wildcard() && peers(line) != peers(member)
         || line.client.as_ref().zip(member.client.as_ref()).is_some_and(|(a, b)| a != b)
+}
+
+fn peers(line: &ServerSpec) -> Vec<(String, u16)> {
+    line.addresses.iter().map(|it| (it.host.to_ascii_lowercase(), it.quorum_port)).collect()
 }
 
 #[cfg(test)]

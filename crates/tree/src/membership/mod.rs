@@ -19,7 +19,7 @@ use ostler_types::quorum::Quorum;
 use ostler_types::{LogIndex, NodeId, ServerId, Slot, WriteId, Zxid};
 
 pub(crate) use apply::voters;
-pub use lines::{LinesDifference, ServerLines};
+pub use lines::{LinesDifference, ServerLines, is_moved, missing_lines};
 pub use relocation::{Deployment, has_address, is_placeholder, placeholder};
 pub use request::ReconfigRequest;
 pub use slots::Slots;

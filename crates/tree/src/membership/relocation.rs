@@ -10,12 +10,12 @@ use crate::state::State;
 /// The domain of the hosts that stand for an unknown address. RFC 6761 reserves it.
 const NO_HOST: &str = ".invalid";
 
-/// The last relocation of a cluster. A copy has the cluster id of its original, but not this. The default means that there was none.
+/// The last time that a leader has stored addresses. A copy has the cluster id of its original, but not this. The default means that none has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deployment {
-    /// A random number other than 0.
+    /// Never 0. A relocation of a majority draws a new one.
     pub id: u64,
-    /// The entry of the relocation.
+    /// The entry that has stored the addresses.
     pub since: LogIndex,
 }
 
@@ -27,7 +27,8 @@ pub fn placeholder(server: ServerId, role: Role) -> ServerSpec {
 }
 
 pub fn is_placeholder(line: &ServerSpec) -> bool {
-    line.addresses.iter().any(|address| address.host.ends_with(NO_HOST))
+    let host = line.addresses.first().and_then(|it| it.host.strip_prefix("server")?.strip_suffix(NO_HOST));
+    host.and_then(|id| id.parse().ok()).is_some_and(|server| *line == placeholder(server, line.role))
 }
 
 /// Whether other servers can dial this line.
@@ -144,6 +145,11 @@ mod tests {
     fn a_placeholder_reads_back_and_cannot_be_dialed() {
         let line = placeholder(ServerId::new(-7).unwrap(), Role::Observer);
         assert_eq!(ServerSpec::parse(&line.to_string()), Some(line.clone()));
-        assert_eq!([line, lines(&["a:1:2"])[&1.into()].clone()].each_ref().map(has_address), [false, true]);
+        assert!(!has_address(&line));
+        assert!(
+            lines(&["a:1:2", "zk2.invalid:2888:3888", "server3.invalid:2888:3888;2181"])
+                .values()
+                .all(has_address)
+        );
     }
 }

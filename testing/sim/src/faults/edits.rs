@@ -142,7 +142,7 @@ impl World {
         let Some(&server) = voters.first().filter(|_| voters.iter().all(is_unedited)) else { return };
         let notice =
             self.servers[server].process.as_ref().and_then(|process| process.lines.as_ref()?.notice());
-        if notice.is_some_and(|notice| notice.contains(SERVER_LINES_FILE)) {
+        if notice.is_some_and(|notice| notice.text.contains(SERVER_LINES_FILE)) {
             self.rare("records of lines emptied as the notice says");
             self.edit_file(server, lines.clone());
             let emptied = LinesRecord::Followed(ServerLines::new());

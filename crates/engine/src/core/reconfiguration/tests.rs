@@ -34,17 +34,8 @@ fn transcript(edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
         assert!(reconfiguration.take_due(last, now));
         let matched = peers.links_up().map(|(node, _)| (node, last)).collect();
         let (logged, members) = (state.settings(), state.membership());
-        let inputs = Inputs {
-            settings,
-            logged,
-            members,
-            peers: &peers,
-            expansion: &expansion,
-            last,
-            matched,
-            nonce: 1,
-            now,
-        };
+        let inputs =
+            Inputs { settings, logged, members, peers: &peers, expansion: &expansion, last, matched, now };
         for action in reconfiguration.check(&inputs, &mut edits) {
             transcript.push(format!("{} {}", now.since(START).get() / 1_000, apply(&action, &mut state)));
             if matches!(action, Action::TransferTo(_) | Action::TransferToListed(_)) {

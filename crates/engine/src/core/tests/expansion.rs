@@ -209,7 +209,11 @@ fn a_copy_of_the_only_member_takes_the_address_in_its_file() {
     let line = ServerSpec::parse("lab:1:2;3").unwrap();
     let settings = &mut world.core(1).settings;
     settings.replicated.reconfig_enabled = true;
-    let book = crate::address_book::AddressBook::new(1.into(), [(1.into(), line.clone())].into(), true, None);
+    let book = crate::address_book::AddressBook::new(
+        1.into(),
+        [(1.into(), line.clone())].into(),
+        Default::default(),
+    );
     settings.address_book = Some(Arc::new(book.into()));
     pass(&mut world, Millis(3_000));
     assert_eq!(world.core(1).replica.state().read().membership().lines(), [(1.into(), line)].into());

@@ -432,7 +432,7 @@ fn a_server_that_was_removed_takes_no_acknowledgement_for_a_report_from_before()
     ask_barrier(&mut world, 2, 1);
     world.settle();
     let (number, commit) = (last_report(&world, 2).number, world.core(2).applied());
-    world.core(2).handle_not_member(LogIndex(commit.0 + 1));
+    world.core(2).handle_not_member(NodeId(1), LogIndex(commit.0 + 1));
     world.deliver(1, 2, PeerFrame::ReportAck { number, commit }.encode());
     world.settle();
     assert!(passed(&world, 2).is_empty());

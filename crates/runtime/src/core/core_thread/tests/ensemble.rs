@@ -116,24 +116,13 @@ fn the_tree_grows_nowhere_while_one_voter_is_short_of_memory() {
 }
 
 #[test]
-fn dial_targets_follow_the_membership_and_announcements() {
+fn neither_a_caller_nor_an_applied_membership_changes_the_dial_targets() {
     let mut ensemble = Ensemble::serving();
     let (follower, caller) = (&mut ensemble.servers[1], TcpListener::bind("127.0.0.1:0").unwrap());
     let (_, address_book) = follower.core.peers.clone().unwrap();
-    let dials = |follower: &mut Server, servers: &[u8]| {
-        follower.tick();
-        assert_eq!(address_book.dialed(), Vec::from_iter(servers.iter().map(|&id| ServerId::from(id))));
-    };
-    address_book.met(&hello(4, &format!("self={}:9", caller.local_addr().unwrap())));
-    dials(follower, &[1, 3, 4]);
-    follower.enqueue(CoreEvent::Peer(PeerEvent::Gone { server_id: 4.into(), node_id: node(4).0 }));
-    dials(follower, &[1, 3]);
-
-    let [smaller, other] = [[1, 2], [2, 3]].map(|servers| follower.bootstrapped_by(&servers));
+    address_book.met(&hello(4, &format!("self={}:9,version=ffff,listed", caller.local_addr().unwrap())));
+    let smaller = follower.bootstrapped_by(&[1, 2]);
     *follower.core.state.write() = smaller;
-    dials(follower, &[1]);
-    // This membership has the same version and size as the previous one.
-    *follower.core.state.write() = other;
-    follower.core.handle_news(CoreNotice::Installed { index: LogIndex(1) });
-    dials(follower, &[3]);
+    follower.tick();
+    assert_eq!(address_book.dialed(), [1, 3].map(ServerId::from));
 }

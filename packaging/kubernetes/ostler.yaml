@@ -321,7 +321,7 @@ spec:
         - name: settings
           configMap:
             name: ostler
-        # reconfig keeps the settings up to date here, for people who look.
+        # reconfig and `kubernetes follow` keep the server lines up to date here.
         - name: conf
           emptyDir:
             sizeLimit: 16Mi

@@ -1,12 +1,13 @@
 //! `ostler kubernetes`: keeps the ensemble membership in sync with the replica count of its StatefulSet.
 //!
 //! `servers` lists the peers that may hold the ensemble's data, for a starting server. `follow` runs as a sidecar in
-//! every pod, but only the leader's sidecar acts: it adds the servers of new pods once they are up and removes those of
+//! every pod, and completes the lines of a server that has no leader. The leader's sidecar adds the servers of new pods once they are up and removes those of
 //! scaled-down pods. `leave` delays the termination of such a pod until its server is removed, so that the remaining
 //! servers keep a quorum. A pod's super user password never leaves the pod.
 
 mod args;
 mod http;
+mod lines;
 mod pods;
 mod servers;
 
@@ -22,7 +23,7 @@ pub use args::{FollowArgs, KubernetesCommand, LeaveArgs, ServersArgs};
 use args::PodArgs;
 use http::HttpError;
 use pods::{Pod, StatefulSet};
-use servers::{Servers, Step};
+use servers::{Role, Servers, Step};
 
 /// Interval for polling the replica count.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -41,7 +42,7 @@ enum ReconcileError {
     )]
     Refused(String),
     #[error("cannot use {0}: {1}")]
-    Credentials(String, String),
+    File(String, String),
     #[error("member {0} is configured as {1}, which does not match this pod: fix it with `ostler reconfig`")]
     MemberMismatch(i64, String),
     #[error("membership change failed: {0}")]
@@ -157,10 +158,12 @@ async fn follow(args: &FollowArgs) -> ExitCode {
 }
 
 /// Compares members with pods and starts at most one change. Returns a description of that change.
-async fn reconcile(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Option<String>> {
+async fn reconcile(FollowArgs { pod: args, auth_file, config }: &FollowArgs) -> Result<Option<String>> {
     let here = Servers::new(args);
-    if !here.is_leading().await {
-        return Ok(None);
+    match here.role().await {
+        Role::Leads => {}
+        Role::Follows => return Ok(None),
+        Role::Waits => return complete_lines(args, config).await,
     }
     // If the server does not respond, its own log has the reason.
     let Some(ensemble) = here.own_view().await.ok().filter(|ensemble| !ensemble.is_changing()) else {
@@ -179,6 +182,16 @@ async fn reconcile(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<O
     let identity = crate::auth_file::identity(Some(auth_file))?.unwrap_or_default();
     here.change(&identity, &ensemble.after(&step)).await?;
     Ok(Some(step.to_string()))
+}
+
+/// Lets a server find the pods that were added since its start, and the members that a scale-down has not removed yet.
+async fn complete_lines(args: &PodArgs, config: &Path) -> Result<Option<String>> {
+    let members = Servers::new(args).own_view().await.map(|it| it.ordinals()).unwrap_or_default();
+    let desired = StatefulSet::new(args).pods().await?.unwrap_or_default();
+    let pods = members.into_iter().chain(desired).map(|ordinal| args.pod.sibling(ordinal));
+    let added = lines::add(config, (&args.pod, &args.service), pods)
+        .map_err(|error| ReconcileError::File(config.display().to_string(), error.to_string()))?;
+    Ok((!added.is_empty()).then(|| format!("added to the server's lines: {}", added.join(" "))))
 }
 
 async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {

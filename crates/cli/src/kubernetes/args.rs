@@ -62,7 +62,8 @@ pub struct ServersArgs {
 
 /// Add and remove ensemble members as the StatefulSet is scaled
 ///
-/// Runs as a sidecar in every pod until stopped. Only the leader's sidecar makes changes.
+/// Runs as a sidecar in every pod until stopped. Only the leader's sidecar changes the members. While a server has no leader, its sidecar
+/// adds the lines of the pods that its configuration lacks.
 #[derive(Args, Clone, Debug)]
 #[command(override_usage = "ostler kubernetes follow [OPTIONS] --pod <NAME> --service <DOMAIN>\n       \
     --api-host <HOST> --auth-file <FILE>")]
@@ -72,6 +73,9 @@ pub struct FollowArgs {
     /// File with USER:PASSWORD of this pod's super user in its first line
     #[arg(long, value_name = "FILE")]
     pub(super) auth_file: PathBuf,
+    /// Configuration file of this pod's server
+    #[arg(long, value_name = "FILE", default_value = "/conf/zoo.cfg")]
+    pub(super) config: PathBuf,
 }
 
 /// Pre-stop hook: on scale-down, wait until this pod's server has left the ensemble

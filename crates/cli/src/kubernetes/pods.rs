@@ -138,7 +138,7 @@ fn refusal(status: StatusCode, why: &str) -> ReconcileError {
 }
 
 fn unusable(path: &std::path::Path, error: &dyn fmt::Display) -> ReconcileError {
-    ReconcileError::Credentials(path.display().to_string(), error.to_string())
+    ReconcileError::File(path.display().to_string(), error.to_string())
 }
 
 #[cfg(test)]

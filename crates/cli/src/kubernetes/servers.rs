@@ -41,6 +41,14 @@ pub(super) struct Difference {
     pub(super) removal: Option<Step>,
 }
 
+/// The state of this pod's server.
+pub(super) enum Role {
+    Leads,
+    Follows,
+    /// It is not ready.
+    Waits,
+}
+
 /// One membership change.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
@@ -65,6 +73,11 @@ impl fmt::Display for Step {
 impl Ensemble {
     fn lines(&self) -> BTreeMap<i64, &str> {
         self.members.iter().filter_map(|member| Some((member.id, member.line.as_deref()?))).collect()
+    }
+
+    /// Returns the ordinals that the members have if they are pods.
+    pub(super) fn ordinals(&self) -> Vec<i64> {
+        self.members.iter().map(|member| member.id - 1).filter(|&ordinal| ordinal >= 0).collect()
     }
 
     pub(super) fn is_changing(&self) -> bool {
@@ -132,10 +145,12 @@ impl<'a> Servers<'a> {
         Endpoint { host: format!("{pod}.{}", self.0.service), port: self.0.admin_port, tls: None }
     }
 
-    /// Whether the server of this pod leads the ensemble.
-    pub(super) async fn is_leading(&self) -> bool {
-        let answer = self.own().get("/readyz", None).await;
-        answer.is_ok_and(|(_, body)| matches!(body["role"].as_str(), Some("leader" | "standalone")))
+    pub(super) async fn role(&self) -> Role {
+        match self.own().get("/readyz", None).await {
+            Ok((_, body)) if matches!(body["role"].as_str(), Some("leader" | "standalone")) => Role::Leads,
+            Ok((StatusCode::OK, _)) => Role::Follows,
+            _ => Role::Waits,
+        }
     }
 
     /// Fetches the membership from this pod's server.

@@ -171,7 +171,7 @@ spec:
         - name: settings
           configMap:
             name: {{ include "ostler.fullname" . }}
-        # reconfig keeps the settings up to date here, for people who look.
+        # reconfig and `kubernetes follow` keep the server lines up to date here.
         - name: conf
           emptyDir:
             sizeLimit: 16Mi

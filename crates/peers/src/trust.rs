@@ -165,13 +165,13 @@ impl Trust {
     }
 
     /// Called when this server joins a cluster. Returns whether it adopted that cluster's secret.
+    ///
+    /// It forgets all other secrets. Two new members could otherwise confirm for each other what a server of another cluster has sent
+    /// to both.
     pub fn join(&self, cluster_id: u64) -> bool {
         let unconfirmed = std::mem::take(&mut self.known.borrow_mut().unconfirmed);
-        let (shown, mut others): (VecDeque<_>, VecDeque<_>) =
-            unconfirmed.into_iter().partition(|unconfirmed| unconfirmed.cluster_id == Some(cluster_id));
-        others.retain(|unconfirmed| unconfirmed.cluster_id.is_none());
-        self.known.borrow_mut().unconfirmed = others;
-        let Some(UnconfirmedSecret { secret, .. }) = shown.into_iter().next() else { return false };
+        let shown = unconfirmed.into_iter().find(|unconfirmed| unconfirmed.cluster_id == Some(cluster_id));
+        let Some(UnconfirmedSecret { secret, .. }) = shown else { return false };
         self.agree_on(secret);
         true
     }
@@ -279,13 +279,13 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_joins_takes_the_secret_of_that_cluster_and_forgets_those_of_others() {
-        for (cluster_id, left) in [(7, 1), (8, 2)] {
+    fn a_server_that_joins_takes_the_secret_of_that_cluster_and_forgets_all_others() {
+        for (cluster_id, left) in [(7, secrets([1]).to_vec()), (8, Vec::new())] {
             let ((_dir, trust), unconfirmed) = (wanting(), secrets([1, 2]));
             unconfirmed.iter().for_each(|secret| trust.add_unconfirmed(secret.clone()));
             assert!(!trust.confirmed(&unconfirmed[0], Some(7), false));
             assert_eq!([trust.join(cluster_id), trust.is_required()], [cluster_id == 7; 2]);
-            assert_eq!(trust.secrets(), secrets([left]));
+            assert_eq!(trust.secrets(), left);
         }
     }
 }

@@ -116,7 +116,7 @@ def restore_ensemble(moment: str) -> None:
     """The steps of the manual from the restore pod on."""
     phase, log = restore(moment)
     assert phase == "Succeeded", log
-    call("kubectl", "delete", "--ignore-not-found", "pvc", *(f"data-ostler-{ordinal}" for ordinal in (1, 2, 3)))
+    call("kubectl", "delete", "--ignore-not-found", "pvc", *(f"data-ostler-{ordinal}" for ordinal in range(1, 5)))
     scale(3)
 
 
@@ -134,9 +134,18 @@ def install() -> None:
 
 
 def scale_up_and_down() -> None:
-    scale(4)
-    expect_value("first", 4)
-    scale(3)
+    for replicas in (1, 5, 1, 3):
+        scale(replicas)
+        expect_value("first", replicas)
+
+
+def heal() -> None:
+    call("kubectl", "delete", "pods", "--selector", "app.kubernetes.io/component=server")
+    wait_for_ensemble(3)
+    call("kubectl", "delete", "pvc", "data-ostler-0", "--wait=false")
+    call("kubectl", "delete", "pod", "ostler-0")
+    wait_for_ensemble(3)
+    expect_value("first")
 
 
 def rolling_upgrade() -> None:
@@ -181,7 +190,7 @@ def restore_without_volumes() -> None:
 
 
 def main() -> int:
-    for check in (install, scale_up_and_down, rolling_upgrade, reinstall, restore_over_existing_volumes, restore_without_volumes):
+    for check in (install, scale_up_and_down, heal, rolling_upgrade, reinstall, restore_over_existing_volumes, restore_without_volumes):
         try:
             check()
         except (AssertionError, subprocess.TimeoutExpired) as error:

@@ -50,6 +50,7 @@ impl AddressBook {
         address: Option<&QuorumAddress>,
         state: &State,
     ) -> Result<(), Objection> {
+        self.observe(state.membership());
         if let Some(address) =
             address.filter(|it| self.table.drop_successor(peer.server, it, peer.incarnation))
         {
@@ -65,8 +66,11 @@ impl AddressBook {
     /// Returns the servers whose links must end, because this one has learned what a handshake would refuse them for.
     pub fn outdated_links(&self, state: &State) -> Vec<ServerId> {
         let is_outdated = |(peer, place): &(&Introduction, &Place)| {
+            // The linked process may have registered its own boot since the handshake.
+            let boot = peer.boot.map(|boot| boot.saturating_add(1));
+            let peer = Introduction { boot: boot.filter(|&boot| boot > 1), ..(*peer).clone() };
             **place == Place::Elsewhere && !self.admits(peer.server, Location::Elsewhere)
-                || self.objection(peer, self.links.dialed(peer.server), state).is_some()
+                || self.objection(&peer, self.links.dialed(peer.server), state).is_some()
         };
         self.links.up().filter(is_outdated).map(|(peer, _)| peer.server).collect()
     }
@@ -114,7 +118,9 @@ impl AddressBook {
         let ours = if is_moving { &stored.pending[&peer.server] } else { present };
         let has_missed_move = peer.stored_line.as_ref().is_some_and(|line| address.is_in(line))
             && (is_moving || claim.version < stored.version());
-        let has_missed_boot = peer.boot.map(|boot| boot < crate::last_boot(peer.server, state, &[]));
+        // A new disk has no boot yet.
+        let boot = peer.boot.filter(|&boot| boot > 0);
+        let has_missed_boot = boot.map(|boot| boot < crate::last_boot(peer.server, state, &[]));
         if has_address(ours) {
             !address.has_host_of(ours) && (has_missed_move || has_missed_boot == Some(true))
         } else {

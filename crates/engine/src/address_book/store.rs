@@ -113,6 +113,12 @@ impl AddressBook {
         Some(ServerSpec { addresses: in_use.addresses.clone(), role: stored.role, client })
     }
 
+    /// Whether members are linked, but none has reported the line at which it has found this server.
+    pub(crate) fn awaits_own_line(&self) -> bool {
+        let tables = self.tables();
+        tables.0.len() > 1 && tables.in_use(self.own).next().is_none()
+    }
+
     fn names_another_member(&self) -> bool {
         let mut others = self.stored.lines.iter().filter(|(server, _)| **server != self.own);
         others.any(|(&server, stored)| self.table.get(server).is_some_and(|line| share_address(line, stored)))

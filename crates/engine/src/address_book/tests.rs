@@ -266,6 +266,25 @@ fn a_disk_that_a_move_has_left_behind_is_refused_also_on_a_link_that_is_up() {
 }
 
 #[test]
+fn a_link_outlasts_the_boot_of_its_own_process() {
+    let (mut book, mut state) = (book("a b name", "a b c"), state("a b c"));
+    book.reached(Introduction { boot: Some(6), ..peer(3, "a b c") }, Place::Dialed(at("name")), VERSION);
+    for (boot, outdated) in [(7, vec![]), (8, vec![ServerId::from(3_u8)])] {
+        state.apply(&Command::RegisterBoot { server: Slot(3), boot, nonce: 1 }, None);
+        assert_eq!(book.outdated_links(&state), outdated);
+    }
+}
+
+#[test]
+fn a_leader_that_has_moved_learns_its_line_from_a_report() {
+    let mut book = book("z b c", "a b c");
+    link(&mut book, 2, "z b c", &[]);
+    assert!(book.awaits_own_line() && correction(&book) == Some((ServerLines::new(), false)));
+    link(&mut book, 2, "z b c", &[1]);
+    assert!(!book.awaits_own_line() && correction(&book) == Some((lines("z"), false)));
+}
+
+#[test]
 fn a_disk_that_has_missed_a_boot_is_refused_away_from_its_stored_address() {
     // The line of server 3 in this server's data and in its own, its last boot, and whether it is refused.
     for (ours, theirs, boot, is_refused) in [
@@ -275,6 +294,7 @@ fn a_disk_that_has_missed_a_boot_is_refused_away_from_its_stored_address() {
         ("?", "old", Some(6), false),
         ("z", "z", Some(6), true),
         ("z", "z", Some(7), false),
+        ("z", "z", Some(0), false),
         ("c", "c", Some(6), false),
     ] {
         let mut state = relocated("a b c", &format!("a b {ours}"));

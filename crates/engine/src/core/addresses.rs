@@ -87,13 +87,19 @@ impl Addresses {
         };
         // A pending change may have the addresses of the original, or undo an edit.
         let abandons = is_new && (has_unlisted_change || deployment.is_none());
-        if lines.is_empty() && !abandons {
+        let differs = !lines.is_empty() || abandons;
+        // An election can overtake the report which shows that the leader itself has moved.
+        let may_differ = differs || is_new && book.awaits_own_line();
+        // A sole voter must not wait, or the first server that joins it would follow the old line.
+        if may_differ
+            && now.since(*self.differs_since.get_or_insert(now)) < LINKING_MS
+            && members.voters.len() > 1
+        {
+            return Err(Vec::new());
+        }
+        if !differs {
             self.differs_since = None;
             return Ok(());
-        }
-        // A sole voter must not wait, or the first server that joins it would follow the old line.
-        if now.since(*self.differs_since.get_or_insert(now)) < LINKING_MS && members.voters.len() > 1 {
-            return Err(Vec::new());
         }
         (self.differs_since, self.corrected) = (None, Some(position));
         let mut commands = Vec::from_iter(abandon_pending(members).filter(|_| abandons));

@@ -147,7 +147,8 @@ impl PeerAddressBook {
             Objection::FormerHost(address) => format!(
                 "server {server} has moved away from {address}, and the process there has an old copy of its data; stop that \
                  process, and correct the line server.{server} on server {own}. To move the server back, give all servers \
-                 that address, and give that host the disk that the server had last, or an empty one"
+                 that address, and give that host the disk that the server had last, or an empty one. A majority of the \
+                 other voters must run"
             ),
             Objection::EditedLine(address) => {
                 format!(

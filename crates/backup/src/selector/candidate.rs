@@ -41,6 +41,8 @@ pub(super) struct Candidate {
     pub(super) verified: u64,
     /// The compared file with the highest index, and its hash.
     pub(super) tail: Option<(SavedLog, u64)>,
+    /// The hash of the last upload, which may have arrived although it failed.
+    pub(super) attempted: Option<u64>,
     /// Whether this server's cluster is known to write to the folder.
     pub(super) is_adopted: bool,
     pub(super) heartbeat: Option<Heartbeat>,
@@ -80,6 +82,7 @@ impl Candidate {
             end: 0,
             verified: 0,
             tail: None,
+            attempted: None,
             is_adopted: false,
             heartbeat: None,
             heartbeat_at: view.now,
@@ -201,12 +204,13 @@ impl Candidate {
             };
             // Going back in the log is slow, and the new entries of another history differ too.
             let first = if file.last > self.verified { self.verified + 1 } else { file.first };
+            let is_known = [known_hash, self.attempted].contains(&Some(hash));
             let is_proven = match compare(&entries, first, log)? {
-                Comparison::Equal { has_data } => self.is_proven || has_data || known_hash == Some(hash),
+                Comparison::Equal { has_data } => self.is_proven || has_data || is_known,
                 Comparison::Later => return Ok(()),
                 // Without the log, simultaneous writes still show in the files that overlap.
                 Comparison::Purged if store.first_contradiction(&listed, &file, &entries)?.is_none() => {
-                    known_hash == Some(hash)
+                    is_known
                 }
                 Comparison::Purged | Comparison::Different => {
                     self.is_foreign = true;
@@ -247,8 +251,8 @@ impl Candidate {
             // A peer that knows the folder waits once for the others before it continues after a gap.
             let unchanged = blocked.filter(|&(index, _)| index == self.end && view.applied > self.end);
             let (_, since) = *self.blocked.insert(unchanged.unwrap_or((self.end, view.now)));
-            let is_hopeless =
-                view.authority == Authority::OnlyVoter || view.now - since >= 2 * config.peer_wait;
+            let is_hopeless = view.authority == Authority::OnlyVoter && view.is_writer
+                || view.now - since >= 2 * config.peer_wait;
             or_foreign(is_hopeless, Verdict::Unverified)
         } else if self.is_adopted || self.has_expired(config, view) {
             Verdict::Own

@@ -180,10 +180,12 @@ impl FolderSelector {
     /// # Errors
     /// The store cannot be written.
     pub fn write_log(&mut self, store: &Store, file: SavedLog, bytes: &[u8]) -> Result<bool, StoreError> {
+        let hash = ArchivedLog::hash_of(bytes);
+        self.candidate(file.cluster_id).attempted = Some(hash);
         if !store.backend().create(&file.name(), bytes)? {
             return Ok(false);
         }
-        self.candidate(file.cluster_id).written(file, ArchivedLog::hash_of(bytes));
+        self.candidate(file.cluster_id).written(file, hash);
         self.record(file.cluster_id);
         Ok(true)
     }
@@ -267,10 +269,11 @@ impl FolderSelector {
             if self.candidates.contains_key(&folder) || [base, self.position.folder(base)].contains(&folder) {
                 found.push(folder);
             } else if !self.unrelated.contains(&folder) {
-                match store.heartbeat(folder)? {
-                    Some(heartbeat) if heartbeat.base_folder == base => found.push(folder),
-                    Some(_) => drop(self.unrelated.insert(folder)),
-                    None => {}
+                match store.heartbeat(folder) {
+                    Ok(Some(heartbeat)) if heartbeat.base_folder == base => found.push(folder),
+                    Ok(Some(_)) => drop(self.unrelated.insert(folder)),
+                    // The folder may belong to another user.
+                    Ok(None) | Err(_) => {}
                 }
             }
         }

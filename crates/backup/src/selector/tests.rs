@@ -19,6 +19,9 @@ const PEER_WAIT: Duration = Duration::from_secs(20);
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);
 const BEGIN_MS: u64 = 1_798_113_600_000;
 
+/// A folder whose files cannot be read.
+const FORBIDDEN: &str = "00000000000000f0";
+
 #[derive(Default)]
 struct Memory(Mutex<BTreeMap<String, Bytes>>);
 
@@ -38,6 +41,9 @@ impl StorageBackend for Memory {
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
+        if name.starts_with(FORBIDDEN) {
+            return Err(PlaceError::Failed { place: name.to_owned(), source: "permission denied".into() });
+        }
         let bytes =
             self.0.lock().unwrap().get(name).cloned().ok_or_else(|| PlaceError::Missing(name.to_owned()))?;
         Ok(bytes.slice(range.start as usize..bytes.len().min(range.end as usize)))
@@ -526,4 +532,30 @@ fn a_relocated_cluster_continues_only_a_folder_whose_entries_it_has() {
             world.store.heartbeat(0xd1).unwrap().unwrap().origin.map(|origin| (origin.kind, origin.from));
         assert_eq!(origin, (!has_original_written).then_some((OriginKind::Relocated, CLUSTER)));
     }
+}
+
+#[test]
+fn a_folder_of_another_user_does_not_stop_the_backups() {
+    let (store, mut side) = (Store::new(Arc::new(Memory::default())), Side::new(1));
+    store.write(&format!("{FORBIDDEN}/file"), &mut &b""[..]).unwrap();
+    side.start(&mut Random(1));
+    side.poll(0, &store, (Instant::now(), BEGIN_MS), 0);
+    assert_eq!(side.members[0].folder, Some(CLUSTER));
+}
+
+#[test]
+fn an_upload_that_has_failed_and_arrived_is_recognized_without_the_log() {
+    let (store, mut side, mut random) = (Store::new(Arc::new(Memory::default())), Side::new(1), Random(1));
+    side.start(&mut random);
+    side.poll(0, &store, (Instant::now(), BEGIN_MS), 0);
+    let identity = Identity { cluster_id: CLUSTER, node_id: 0 };
+    let (bytes, last) = (ArchivedLog { identity, entries: side.log.clone() }.encode(), side.log.len() as u64);
+    let file = SavedLog { cluster_id: CLUSTER, first: 1, last, read_ms: BEGIN_MS, bytes: bytes.len() as u64 };
+    // The repetition of a request whose reply was lost finds the file.
+    store.write(&file.name(), &mut &bytes[..]).unwrap();
+    assert!(!side.members[0].selector.as_mut().unwrap().write_log(&store, file, &bytes).unwrap());
+    side.write(&mut random);
+    side.members[0].purged = last;
+    side.poll(0, &store, (Instant::now(), BEGIN_MS), 0);
+    assert_eq!(side.members[0].folder, Some(CLUSTER));
 }

@@ -273,7 +273,9 @@ impl LogArchiver {
                 Err(LogReadError::Gone { .. }) => {
                     self.newest = None;
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
-                    if !self.context.is_alone() && stuck < takeover_delay(&self.context) * PEER_WAIT_FACTOR {
+                    // The other standby servers take over at about the same time as this one.
+                    let delays = if self.has_taken_over { 1 } else { PEER_WAIT_FACTOR };
+                    if !self.context.is_alone() && stuck < takeover_delay(&self.context) * delays {
                         break;
                     }
                     let after = self.end;

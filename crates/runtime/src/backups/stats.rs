@@ -97,7 +97,8 @@ impl BackupStats {
             format!(
                 "another copy of this cluster has used the backup store: this one backs up to the folder {folder:016x}, and a \
                  restore needs --cluster to tell it from {}; give the copy another ostler.backup.to, and move its folder out of \
-                 the store. `ostler snapshot list` shows the host that last wrote to each folder",
+                 the store. `ostler snapshot list` shows the host that last wrote to each folder. If that is one of this \
+                 cluster, the folder may have its own older backups, which no server's log continues",
                 rivals.join(", ")
             )
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use ostler_backup::{Contents, Heartbeat, OriginKind};
+use ostler_backup::{Contents, FolderOrigin, Heartbeat, OriginKind};
 
 use super::PastError;
 use super::times::Utc;
@@ -99,15 +99,41 @@ pub(super) fn cluster(
             _ => Ok(found),
         };
     }
+    // Retention may have deleted the snapshots of that time. An origin still shows that both of its folders existed.
+    let had_begun = |range: &Range, at_ms: i64| {
+        range.from_ms <= at_ms
+            || ranges.iter().any(|other| {
+                let origin = other.heartbeat.as_ref().and_then(|heartbeat| heartbeat.origin);
+                origin.is_some_and(|origin| {
+                    origin.since_ms as i64 <= at_ms
+                        && [other.cluster_id, origin.from].contains(&range.cluster_id)
+                })
+            })
+    };
     let begun =
-        Vec::from_iter(ranges.iter().filter(|range| at_ms.is_none_or(|at_ms| range.from_ms <= at_ms)));
+        Vec::from_iter(ranges.iter().filter(|range| at_ms.is_none_or(|at_ms| had_begun(range, at_ms))));
     if begun.is_empty() {
         return Err(PastError::TooEarly { at_ms: at_ms.unwrap_or(i64::MIN), known: known() });
     }
     let is_current = |old: &&Range| !begun.iter().any(|new| new.has_replaced(old, ranges));
     match Vec::from_iter(begun.iter().copied().filter(is_current))[..] {
-        [only] => Ok(only),
+        [only] => cluster(ranges, Some(only.cluster_id), at_ms),
         _ => Err(PastError::SeveralClusters(known())),
+    }
+}
+
+/// Fails if a folder without a snapshot had continued the chosen one by `at_ms`. Its later state would be missing.
+pub(super) fn check_successors(
+    chosen: u64,
+    unfinished: &[(u64, Heartbeat)],
+    at_ms: Option<i64>,
+) -> Result<(), PastError> {
+    let continues = |origin: FolderOrigin| {
+        origin.from == chosen && at_ms.is_none_or(|at_ms| origin.since_ms as i64 <= at_ms)
+    };
+    match unfinished.iter().find(|(_, heartbeat)| heartbeat.origin.is_some_and(continues)) {
+        Some(&(successor, _)) => Err(PastError::Continued { chosen, successor }),
+        None => Ok(()),
     }
 }
 
@@ -130,7 +156,6 @@ pub(super) fn last_not_later<E>(
 #[cfg(test)]
 mod tests {
     use OriginKind::{Diverged, Relocated, Restored};
-    use ostler_backup::FolderOrigin;
 
     use super::*;
 
@@ -169,6 +194,26 @@ mod tests {
             assert!(chosen(&replaced, Some(3), None).unwrap_err().contains("0000000000000001"));
         }
         assert!(chosen(&[], None, None).is_err());
+    }
+
+    #[test]
+    fn a_moment_that_retention_has_deleted_is_not_taken_from_another_folder() {
+        let pruned = |range| Range { from_ms: 800, ..range };
+        let moved = [range(1, 100, 500, None), pruned(range(2, 600, 900, Some((Relocated, 1))))];
+        assert!(chosen(&moved, None, Some(700)).unwrap_err().contains("no backup from before"));
+        let staging = [pruned(range(1, 100, 900, None)), range(2, 300, 400, Some((Restored, 1)))];
+        assert!(chosen(&staging, None, Some(700)).unwrap_err().contains("--cluster"));
+    }
+
+    #[test]
+    fn a_successor_without_a_snapshot_is_named() {
+        let unfinished = [(2, range(2, 600, 900, Some((Diverged, 1))).heartbeat.unwrap())];
+        let error = check_successors(1, &unfinished, None).unwrap_err().to_string();
+        assert!(error.contains("cluster 0000000000000002") && error.contains("--cluster 0000000000000001"));
+        assert!(
+            check_successors(1, &unfinished, Some(599)).is_ok()
+                && check_successors(3, &unfinished, None).is_ok()
+        );
     }
 
     #[test]

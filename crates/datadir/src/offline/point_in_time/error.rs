@@ -40,6 +40,11 @@ pub enum PastError {
         Lines(.0)
     )]
     SeveralClusters(Vec<Range>),
+    #[error(
+        "cluster {successor:016x} has continued the backups of cluster {chosen:016x}, but has no snapshot yet. Wait for its \
+         first one, or add --cluster {chosen:016x} to restore without its writes"
+    )]
+    Continued { chosen: u64, successor: u64 },
     #[error("the store has no state after transaction {zxid}{}", Nearest(*.nearest))]
     NoTransaction { zxid: Zxid, nearest: Option<Zxid> },
     #[error(

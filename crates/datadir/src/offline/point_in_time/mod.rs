@@ -208,13 +208,19 @@ impl Archive {
             Moment::At(at_ms) => Some(at_ms),
             Moment::Newest | Moment::After(_) => None,
         };
-        let (mut all, mut ranges) = (Vec::new(), Vec::new());
+        let (mut all, mut ranges, mut unfinished) = (Vec::new(), Vec::new(), Vec::new());
         for cluster_id in store.clusters()? {
-            let contents = store.contents(cluster_id)?;
-            ranges.extend(Range::of(&contents, store.heartbeat(cluster_id)?));
+            let (contents, heartbeat) = (store.contents(cluster_id)?, store.heartbeat(cluster_id)?);
+            match Range::of(&contents, heartbeat.clone()) {
+                Some(range) => ranges.push(range),
+                None => unfinished.extend(heartbeat.map(|heartbeat| (cluster_id, heartbeat))),
+            }
             all.push(contents);
         }
         let chosen = choose::cluster(&ranges, options.cluster, at_ms)?;
+        if options.cluster.is_none() {
+            choose::check_successors(chosen.cluster_id, &unfinished, at_ms)?;
+        }
         let contents = all.into_iter().find(|contents| contents.cluster_id == chosen.cluster_id);
         Ok(Archive { address, store, contents: contents.expect("it was chosen among them") })
     }

@@ -164,10 +164,15 @@ fn a_file_whose_other_hosts_are_all_gone_needs_one_right_line() {
         wait_for("the move", || ensemble.add(1, id + 3, "participant"));
         create(&ensemble, id + 3, &format!("/before/{id}"));
     }
-    ensemble.stop(1);
+    // A later write makes the commit of the moves durable.
+    wait_for_members(&ensemble, 1, &[1, 5, 6]);
+    create(&ensemble, 1, "/moved");
+    // All hosts have one IP address, so running ones could pass for servers that only dial out.
+    [1, 5, 6].into_iter().for_each(|id| ensemble.stop(id));
     start_with(&mut ensemble, 1, &THREE, "");
     wait_for_status(&ensemble, 1, &format!("server.{}", ensemble.member(6, "participant")));
     ensemble.configure(1, &[1, 5].map(|id| (id, "participant")), "");
+    [5, 6].into_iter().for_each(|id| ensemble.start(id));
     create(&ensemble, 1, "/restarted");
 }
 

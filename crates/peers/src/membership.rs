@@ -2,7 +2,7 @@
 
 use ostler_engine::address_book::Place;
 pub use ostler_engine::address_book::QuorumAddress as PeerAddress;
-use ostler_engine::identity::Location;
+use ostler_engine::identity::{self, Location};
 use ostler_types::ServerId;
 
 use crate::PeerStatus;
@@ -65,8 +65,8 @@ pub trait KnownServers: Send + Sync {
     fn called(&self, _hello: &Hello) {}
 
     /// Returns whether a process that offers a connection from this location may act as the server.
-    fn admits(&self, _server_id: ServerId, _location: Location) -> bool {
-        true
+    fn admits(&self, _server_id: ServerId, location: Location) -> bool {
+        identity::admits(location, false)
     }
 
     /// Returns whether the sender's ensemble shares only the address of the server `dialed` with this one.

@@ -220,9 +220,16 @@ impl AddressBook {
     }
 
     /// Takes the lines that must be written to the configuration files. Those of a pending change wait until a majority answers there,
-    /// or a restart would use a typing error.
+    /// or a restart would use a typing error. Others wait for each voter that the files lack, because an operator may have deleted its line.
     pub fn take_rewrite(&mut self) -> Option<Rewrite> {
-        let is_due = self.rewrite.as_ref()?.pending.is_none() || self.answers_at_pending_lines(|_| true);
+        let Rewrite { lines, pending, .. } = self.rewrite.as_ref()?;
+        let is_due = if pending.is_some() {
+            self.answers_at_pending_lines(|_| true)
+        } else {
+            let mut unlisted =
+                lines.iter().filter(|(server, line)| line.votes() && !self.file.contains_key(server));
+            unlisted.all(|(&server, _)| self.is_linked_at_line(server))
+        };
         self.rewrite.take_if(|_| is_due)
     }
 
@@ -289,7 +296,22 @@ impl AddressBook {
     pub(crate) fn confirms(&self, server: ServerId, node: NodeId) -> bool {
         let is_elsewhere = self.links.place(server) == Some(&Place::Elsewhere);
         let may_join = self.is_found(server) || is_elsewhere && self.admits(server, Location::Elsewhere);
-        may_join && self.table.has(server) && self.links.has_confirmed(server, node)
+        may_join
+            && self.table.has(server)
+            && self.links.has_confirmed(server, node)
+            && !self.is_misled_to(server)
+    }
+
+    /// Whether an empty process answers for a voter, and looks for this server at another address. It would take the vote, and never arrive.
+    fn is_misled_to(&self, server: ServerId) -> bool {
+        let stored = self.stored.lines.get(&self.own).filter(|line| has_address(line));
+        let theirs = self.links.lines_of_empty(server).and_then(|lines| lines.get(&self.own));
+        let Some((stored, theirs)) = stored.zip(theirs.filter(|line| has_address(line))) else {
+            return false;
+        };
+        self.stored.voters.contains(&server)
+            && !share_address(theirs, stored)
+            && !share_address(theirs, &self.file[&self.own])
     }
 
     /// Whether this process has followed a leader. Its disk has then not been copied since the stored addresses were checked.
@@ -337,9 +359,9 @@ impl AddressBook {
         self.stored.lines_of(server).any(|line| address.is_in(line) || stands_in(line))
     }
 
-    /// The same, if the stored addresses are [known](Self::is_at_home) to be in use.
+    /// Whether this address is a member's in the data, which is [known](Self::is_at_home) to be in use. A wrong line never is.
     pub fn is_listed(&self, server: ServerId, address: &QuorumAddress) -> bool {
-        self.is_at_home() && self.is_member_at(server, address)
+        self.is_at_home() && self.stored.lines.get(&server).is_some_and(|line| address.is_in(line))
     }
 
     /// Returns the addresses of a server in the table.

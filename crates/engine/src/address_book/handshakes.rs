@@ -36,7 +36,7 @@ impl AddressBook {
                 Objection::OtherHistory
             });
         }
-        self.objection(peer, None, state).map_or(Ok(()), Err)
+        self.objection(peer, peer.boot, None, state).map_or(Ok(()), Err)
     }
 
     /// Checks the answer of a server of this cluster, or of an empty one, before [`check_peer`](Self::check_peer). `address` is `None` if the
@@ -60,17 +60,16 @@ impl AddressBook {
         if self.is_outdated_by(peer, state) && self.table.has(peer.server) {
             return Err(self.yield_to(peer, self.conflict_with(peer)));
         }
-        self.objection(peer, address, state).map_or(Ok(()), Err)
+        self.objection(peer, peer.boot, address, state).map_or(Ok(()), Err)
     }
 
     /// Returns the servers whose links must end, because this one has learned what a handshake would refuse them for.
     pub fn outdated_links(&self, state: &State) -> Vec<ServerId> {
         let is_outdated = |(peer, place): &(&Introduction, &Place)| {
             // The linked process may have registered its own boot since the handshake.
-            let boot = peer.boot.map(|boot| boot.saturating_add(1));
-            let peer = Introduction { boot: boot.filter(|&boot| boot > 1), ..(*peer).clone() };
+            let boot = peer.boot.map(|boot| if boot == 0 { 0 } else { boot.saturating_add(1) });
             **place == Place::Elsewhere && !self.admits(peer.server, Location::Elsewhere)
-                || self.objection(&peer, self.links.dialed(peer.server), state).is_some()
+                || self.objection(peer, boot, self.links.dialed(peer.server), state).is_some()
         };
         self.links.up().filter(is_outdated).map(|(peer, _)| peer.server).collect()
     }
@@ -78,6 +77,7 @@ impl AddressBook {
     fn objection(
         &self,
         peer: &Introduction,
+        boot: Option<u32>,
         dialed: Option<&QuorumAddress>,
         state: &State,
     ) -> Option<Objection> {
@@ -92,12 +92,23 @@ impl AddressBook {
         }
         let listed = self.addresses(peer.server);
         let mut addresses = dialed.into_iter().chain(listed.iter().filter(|_| dialed.is_none()));
-        addresses.find(|it| self.is_left_behind(peer, it, state)).cloned().map(Objection::FormerHost)
+        // A new disk has no boot yet.
+        let has_missed_boot =
+            boot.filter(|&boot| boot > 0).map(|boot| boot < crate::last_boot(peer.server, state, &[]));
+        addresses
+            .find(|it| self.is_left_behind(peer, has_missed_boot, it))
+            .cloned()
+            .map(Objection::FormerHost)
     }
 
     /// Whether the peer is a disk that its member has left behind at this address. With a server whose file is outdated, it could form a
     /// second majority.
-    fn is_left_behind(&self, peer: &Introduction, address: &QuorumAddress, state: &State) -> bool {
+    fn is_left_behind(
+        &self,
+        peer: &Introduction,
+        has_missed_boot: Option<bool>,
+        address: &QuorumAddress,
+    ) -> bool {
         let stored = &self.stored;
         let (Some(present), Some(own), Some(claim)) =
             (stored.lines.get(&peer.server), stored.lines.get(&self.own), peer.claim)
@@ -118,9 +129,6 @@ impl AddressBook {
         let ours = if is_moving { &stored.pending[&peer.server] } else { present };
         let has_missed_move = peer.stored_line.as_ref().is_some_and(|line| address.is_in(line))
             && (is_moving || claim.version < stored.version());
-        // A new disk has no boot yet.
-        let boot = peer.boot.filter(|&boot| boot > 0);
-        let has_missed_boot = boot.map(|boot| boot < crate::last_boot(peer.server, state, &[]));
         if has_address(ours) {
             !address.has_host_of(ours) && (has_missed_move || has_missed_boot == Some(true))
         } else {

@@ -20,6 +20,8 @@ pub(crate) struct Correction {
     pub(crate) deployment: Option<u64>,
     /// Whether the pending change has a line that no table lists.
     pub(crate) has_unlisted_change: bool,
+    /// Whether members are linked, but none has reported the line at which it has found this server.
+    pub(crate) awaits_own_line: bool,
 }
 
 /// The tables of the leader and of the members that are linked with it.
@@ -75,7 +77,13 @@ impl AddressBook {
             stored.lines.get(&server) != Some(line) && has_address(line) && !tables.list(server, line)
         };
         let has_unlisted_change = stored.pending.iter().any(is_unlisted);
-        Some(Correction { lines, deployment: (!relocates).then_some(kept), has_unlisted_change })
+        let awaits_own_line = tables.0.len() > 1 && tables.in_use(self.own).next().is_none();
+        Some(Correction {
+            lines,
+            deployment: (!relocates).then_some(kept),
+            has_unlisted_change,
+            awaits_own_line,
+        })
     }
 
     /// Returns the line that must replace the stored one of a member.
@@ -111,12 +119,6 @@ impl AddressBook {
         }
         let client = in_use.client.clone().or_else(|| own_line.client.clone());
         Some(ServerSpec { addresses: in_use.addresses.clone(), role: stored.role, client })
-    }
-
-    /// Whether members are linked, but none has reported the line at which it has found this server.
-    pub(crate) fn awaits_own_line(&self) -> bool {
-        let tables = self.tables();
-        tables.0.len() > 1 && tables.in_use(self.own).next().is_none()
     }
 
     fn names_another_member(&self) -> bool {

@@ -129,6 +129,8 @@ fn following_replaces_the_lines_with_reconfig_and_fills_them_without() {
             AddressBook::new(1.into(), lines("a y z - e"), Policy { has_reconfig, ..Policy::default() });
         book.follow(state("a b ? d").membership());
         assert_eq!(targets(&mut book), dialed);
+        assert_eq!(book.take_rewrite(), None, "the line of a voter that is gone stays deleted");
+        link(&mut book, 4, "a b z d", &[1]);
         assert_eq!(book.take_rewrite().map(|it| it.lines), has_reconfig.then(|| lines("a b z d")));
     }
 }
@@ -266,6 +268,23 @@ fn a_disk_that_a_move_has_left_behind_is_refused_also_on_a_link_that_is_up() {
 }
 
 #[test]
+fn a_wrong_line_is_not_listed_although_it_stands_in_for_a_placeholder() {
+    let book = book("a b z", "a b ?");
+    assert!(book.is_listed(2.into(), &at("b")) && book.is_member_at(3.into(), &at("z")));
+    assert!(!book.is_listed(3.into(), &at("z")));
+}
+
+#[test]
+fn an_empty_server_that_looks_for_this_one_elsewhere_replaces_no_voter() {
+    for (theirs, is_confirmed) in [("a y z", true), ("- y z", true), ("x y z", false)] {
+        let mut book = book("a y z", "a b c");
+        let empty = Introduction { claim: None, node: NodeId(9), ..peer(3, theirs) };
+        book.reached(empty, Place::Dialed(at("z")), VERSION);
+        assert_eq!(book.confirms(3.into(), NodeId(9)), is_confirmed, "{theirs}");
+    }
+}
+
+#[test]
 fn a_link_outlasts_the_boot_of_its_own_process() {
     let (mut book, mut state) = (book("a b name", "a b c"), state("a b c"));
     book.reached(Introduction { boot: Some(6), ..peer(3, "a b c") }, Place::Dialed(at("name")), VERSION);
@@ -279,9 +298,11 @@ fn a_link_outlasts_the_boot_of_its_own_process() {
 fn a_leader_that_has_moved_learns_its_line_from_a_report() {
     let mut book = book("z b c", "a b c");
     link(&mut book, 2, "z b c", &[]);
-    assert!(book.awaits_own_line() && correction(&book) == Some((ServerLines::new(), false)));
+    assert!(
+        book.correction().unwrap().awaits_own_line && correction(&book) == Some((ServerLines::new(), false))
+    );
     link(&mut book, 2, "z b c", &[1]);
-    assert!(!book.awaits_own_line() && correction(&book) == Some((lines("z"), false)));
+    assert!(!book.correction().unwrap().awaits_own_line && correction(&book) == Some((lines("z"), false)));
 }
 
 #[test]

@@ -81,7 +81,8 @@ impl Addresses {
         if self.corrected == Some(position) {
             return Err(Vec::new());
         }
-        let Some(Correction { lines, deployment, has_unlisted_change }) = book.correction() else {
+        let Some(Correction { lines, deployment, has_unlisted_change, awaits_own_line }) = book.correction()
+        else {
             self.differs_since = None;
             return Err(Vec::new());
         };
@@ -89,7 +90,7 @@ impl Addresses {
         let abandons = is_new && (has_unlisted_change || deployment.is_none());
         let differs = !lines.is_empty() || abandons;
         // An election can overtake the report which shows that the leader itself has moved.
-        let may_differ = differs || is_new && book.awaits_own_line();
+        let may_differ = differs || is_new && awaits_own_line;
         // A sole voter must not wait, or the first server that joins it would follow the old line.
         if may_differ
             && now.since(*self.differs_since.get_or_insert(now)) < LINKING_MS

@@ -114,6 +114,7 @@ pub const CASES: &[(&str, &str)] = &[
         "old-volumes-return",
         "with reconfig; with secret-file; form 1,2,3; restart 2; restart 3; swap-volume 2; swap-volume 3; swap-volume 2,3",
     ),
+    ("two-of-five-are-given-up", "with reconfig; with secret-file; form 1,2,3,4,5; settle; abandon 4,5"),
     ("invalid-names", "with reconfig; with secret-file; with invalid-names; form 1,2,3; settle; restart 1"),
     (
         "disk-left-behind",

@@ -296,22 +296,7 @@ impl AddressBook {
     pub(crate) fn confirms(&self, server: ServerId, node: NodeId) -> bool {
         let is_elsewhere = self.links.place(server) == Some(&Place::Elsewhere);
         let may_join = self.is_found(server) || is_elsewhere && self.admits(server, Location::Elsewhere);
-        may_join
-            && self.table.has(server)
-            && self.links.has_confirmed(server, node)
-            && !self.is_misled_to(server)
-    }
-
-    /// Whether an empty process answers for a voter, and looks for this server at another address. It would take the vote, and never arrive.
-    fn is_misled_to(&self, server: ServerId) -> bool {
-        let stored = self.stored.lines.get(&self.own).filter(|line| has_address(line));
-        let theirs = self.links.lines_of_empty(server).and_then(|lines| lines.get(&self.own));
-        let Some((stored, theirs)) = stored.zip(theirs.filter(|line| has_address(line))) else {
-            return false;
-        };
-        self.stored.voters.contains(&server)
-            && !share_address(theirs, stored)
-            && !share_address(theirs, &self.file[&self.own])
+        may_join && self.table.has(server) && self.links.has_confirmed(server, node)
     }
 
     /// Whether this process has followed a leader. Its disk has then not been copied since the stored addresses were checked.

@@ -130,11 +130,6 @@ impl Links {
         lines.into_iter().flatten()
     }
 
-    /// Returns the lines of a server whose last answer came from an empty process.
-    pub(super) fn lines_of_empty(&self, server: ServerId) -> Option<&ServerLines> {
-        self.0.get(&server).filter(|it| it.answer.claim.is_none()).map(|it| &it.answer.lines)
-    }
-
     /// Whether this node has answered, and is empty or has called back.
     pub(super) fn has_confirmed(&self, server: ServerId, node: NodeId) -> bool {
         self.0

@@ -275,16 +275,6 @@ fn a_wrong_line_is_not_listed_although_it_stands_in_for_a_placeholder() {
 }
 
 #[test]
-fn an_empty_server_that_looks_for_this_one_elsewhere_replaces_no_voter() {
-    for (theirs, is_confirmed) in [("a y z", true), ("- y z", true), ("x y z", false)] {
-        let mut book = book("a y z", "a b c");
-        let empty = Introduction { claim: None, node: NodeId(9), ..peer(3, theirs) };
-        book.reached(empty, Place::Dialed(at("z")), VERSION);
-        assert_eq!(book.confirms(3.into(), NodeId(9)), is_confirmed, "{theirs}");
-    }
-}
-
-#[test]
 fn a_link_outlasts_the_boot_of_its_own_process() {
     let (mut book, mut state) = (book("a b name", "a b c"), state("a b c"));
     book.reached(Introduction { boot: Some(6), ..peer(3, "a b c") }, Place::Dialed(at("name")), VERSION);

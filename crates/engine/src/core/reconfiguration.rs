@@ -165,6 +165,12 @@ impl Reconfiguration {
 
     fn advance(&mut self, inputs: &Inputs<'_>) -> Vec<Action> {
         let (&Inputs { members, peers, now, .. }, begun) = (inputs, inputs.begun());
+        // The replacement may be that of an earlier leader, which had no quorum to commit it.
+        match members.replaced_node() {
+            Some((_, old)) if peers.is_own_or_up(old) => return self.abandon(inputs),
+            Some((_, old)) if !self.is_gone(old, peers, now) => return Vec::new(),
+            _ => {}
+        }
         let step = match self.next_step(&prospective::hide(members, peers, now), inputs) {
             Step::Idle => prospective::next_step(members, peers, now).unwrap_or(Step::Idle),
             step => step,
@@ -217,16 +223,12 @@ impl Reconfiguration {
 
     /// Returns `None` if servers must connect first.
     fn take_step(&mut self, step: Step, inputs: &Inputs<'_>) -> Option<Vec<Action>> {
-        let &Inputs { members, peers, now, .. } = inputs;
+        let peers = inputs.peers;
         let is_up = |node: &NodeId| peers.is_up(*node);
         match step {
-            // A node that joined in an abandoned change no longer announces itself as uninitialized.
-            Step::Idle => {
-                let linked = peers.links_up().filter(|&(node, link)| inputs.is_confirmed(link.server, node));
-                let commands = linked
-                    .filter_map(|(node, link)| self.replacement(link.server, node, members, peers, now));
-                Some(commands.map(Action::Propose).collect())
-            }
+            Step::Idle => Some(self.replacements(inputs)),
+            // The node that a member waits for may never arrive.
+            Step::Wait { .. } if inputs.begun().is_none() => Some(self.replacements(inputs)),
             Step::Change { change, server } => keeps_quorum(change, peers, |node| inputs.is_ready(node))
                 .then(|| vec![Action::Change(to_entry(change, server))]),
             Step::HandOver { to } => {
@@ -257,8 +259,24 @@ impl Reconfiguration {
         vec![Action::Propose(command)]
     }
 
-    /// Returns the command with which `node` replaces the old disk of `server`, if that disk has been disconnected long enough. The
-    /// delay keeps a restarting server from being replaced by an empty one that has the same server id by mistake.
+    /// Proposes linked nodes in place of absent ones. A node that joined in an abandoned change no longer announces itself as uninitialized.
+    fn replacements(&self, inputs: &Inputs<'_>) -> Vec<Action> {
+        let &Inputs { members, peers, now, .. } = inputs;
+        let linked = peers.links_up().filter(|&(node, link)| inputs.is_confirmed(link.server, node));
+        let commands =
+            linked.filter_map(|(node, link)| self.replacement(link.server, node, members, peers, now));
+        commands.map(Action::Propose).collect()
+    }
+
+    /// Whether a disk has been disconnected long enough to be replaced. The delay keeps a restarting server from being replaced by an empty
+    /// one that has the same server id by mistake.
+    fn is_gone(&self, node: NodeId, peers: &Peers, now: MonoTime) -> bool {
+        let absent_since =
+            peers.link(node).map_or(self.leading_since, |link| link.changed.max(self.leading_since));
+        !peers.is_own_or_up(node) && now.since(absent_since) >= REPLACE_AFTER_MS
+    }
+
+    /// Returns the command with which `node` replaces the old disk of `server`, if that disk [is gone](Self::is_gone).
     pub(super) fn replacement(
         &self,
         server: ServerId,
@@ -268,10 +286,8 @@ impl Reconfiguration {
         now: MonoTime,
     ) -> Option<Command<'static>> {
         let server = members.slot_of(server)?;
-        let old = members.members.get(&server)?.node.filter(|&old| !peers.is_own_or_up(old))?;
-        let absent_since =
-            peers.link(old).map_or(self.leading_since, |link| link.changed.max(self.leading_since));
-        (now.since(absent_since) >= REPLACE_AFTER_MS && members.may_replace(server, node))
+        let old = members.members.get(&server)?.node?;
+        (self.is_gone(old, peers, now) && members.may_replace(server, node))
             .then_some(Command::BeginReplace { server, node })
     }
 }

@@ -145,7 +145,7 @@ impl Membership {
     }
 
     /// The old node of a member that has returned with a new disk. It leaves first.
-    fn replaced_node(&self) -> Option<(Slot, NodeId)> {
+    pub fn replaced_node(&self) -> Option<(Slot, NodeId)> {
         let &PendingChange::Replace { server, node } = &self.pending.as_ref()?.change else { return None };
         let old = self.members.get(&server)?.node.filter(|&old| old != node)?;
         let is_there = self.voters.contains(&old) || self.learners.contains(&old);

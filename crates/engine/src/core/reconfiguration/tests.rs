@@ -17,11 +17,17 @@ fn lines(servers: &[u8]) -> ServerLines {
 
 /// Returns the actions of the first minute in an ensemble of servers 1 to 3, each with its second. Servers 1 and 2 have the `edited` lines.
 fn transcript(edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
+    transcript_after(&[], edited, connect)
+}
+
+/// The same after the actions of an `earlier` leader.
+fn transcript_after(earlier: &[Action], edited: &[u8], connect: impl Fn(&mut Peers)) -> Vec<String> {
     let member = |(node, (id, spec))| (id, Member { node: Some(NodeId(node)), spec });
     let members = (1..).zip(lines(&[1, 2, 3])).map(member).collect();
     let mut state = State::bootstrapped(7, members, (1..=3).map(NodeId).collect(), 1);
     // The first entry gives the membership its version.
     apply(&Action::Propose(Command::Configure(Settings::default())), &mut state);
+    earlier.iter().for_each(|action| _ = apply(action, &mut state));
     let (settings, mut peers) = (&crate::core::tests::settings(), linked(3));
     connect(&mut peers);
     let (mut reconfiguration, mut edits) = (Reconfiguration::new(START), EditedLines::default());
@@ -109,6 +115,39 @@ fn a_new_disk_replaces_only_one_that_has_been_absent_for_five_seconds() {
     assert_eq!(
         steps,
         ["5 BeginReplace", "5 Remove 3", "5 AddLearner 30", "5 AddVoter 30", "5 FinishReconfig"]
+    );
+}
+
+fn begin_replace() -> Action {
+    Action::Propose(Command::BeginReplace { server: Slot(3), node: NodeId(30) })
+}
+
+#[test]
+fn a_replacement_that_an_earlier_leader_has_logged_spares_a_disk_that_is_back() {
+    assert_eq!(transcript_after(&[begin_replace()], &[1, 2, 3], |_| {}), ["0 AbandonReconfig"]);
+    let steps =
+        transcript_after(&[begin_replace()], &[1, 2, 3], |peers| peers.link_down(NodeId(3), true, START));
+    assert_eq!(steps[0], "5 Remove 3");
+}
+
+#[test]
+fn a_disk_gets_its_vote_back_if_its_replacement_never_arrives() {
+    let change = |change| Action::Change(to_entry(change, Some(Slot(3))));
+    let earlier = [
+        begin_replace(),
+        change(MembershipChange::Remove { node: NodeId(3) }),
+        change(MembershipChange::AddLearner { node: NodeId(30) }),
+    ];
+    assert_eq!(
+        transcript_after(&earlier, &[1, 2, 3], |_| {}),
+        [
+            "30 AbandonReconfig",
+            "30 BeginReplace",
+            "30 Remove 30",
+            "30 AddLearner 3",
+            "30 AddVoter 3",
+            "30 FinishReconfig"
+        ]
     );
 }
 

@@ -6,6 +6,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use ostler_config::{EnsembleConfig, ListenAddress};
+use ostler_engine::identity::Location;
 use ostler_peers::{
     Asked, Delivery, Hello, KnownServers, Myself, PeerAddress, PeerEvent, PeerStatus, PeerTarget, Peers,
     Refusal, Versions,
@@ -258,6 +259,11 @@ impl KnownServers for Directory {
         } else {
             PeerStatus::Unknown
         })
+    }
+
+    /// Agents have no votes, and one behind NAT can only dial out.
+    fn admits(&self, _: ServerId, _: Location) -> bool {
+        true
     }
 
     fn homes(&self, server: ServerId) -> Vec<PeerAddress> {

@@ -177,7 +177,12 @@ impl Reconfiguration {
         };
         self.is_in_progress = begun.is_some() || step != Step::Idle;
         if begun.is_some() && begun != self.accepted {
-            if inputs.expansion.is_complete() && !members.has_target_quorum(|slot| inputs.is_reachable(slot))
+            // Its member counts as unreachable, but the replacement of a learner costs no vote.
+            let replaces_learner =
+                members.replaced_node().is_some_and(|(_, old)| members.learners.contains(&old));
+            if inputs.expansion.is_complete()
+                && !replaces_learner
+                && !members.has_target_quorum(|slot| inputs.is_reachable(slot))
             {
                 return if now.since(self.leading_since) >= NEW_LEADER_MS {
                     self.abandon(inputs)

@@ -138,6 +138,8 @@ fn a_disk_gets_its_vote_back_if_its_replacement_never_arrives() {
         change(MembershipChange::Remove { node: NodeId(3) }),
         change(MembershipChange::AddLearner { node: NodeId(30) }),
     ];
+    let alone = transcript_after(&earlier, &[1, 2, 3], |peers| peers.link_down(NodeId(2), true, START));
+    assert_eq!(alone.last().unwrap(), "5 FinishReconfig", "a learner costs no vote: {alone:?}");
     assert_eq!(
         transcript_after(&earlier, &[1, 2, 3], |_| {}),
         [

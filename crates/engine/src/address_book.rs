@@ -85,6 +85,9 @@ pub struct AddressBook {
     is_following: bool,
     /// Whether a followed membership has had another server.
     has_had_others: bool,
+    /// The voters that the files have lacked since the start. An operator may have deleted their lines, so only a link or a `reconfig`
+    /// brings those back.
+    unlisted: BTreeSet<ServerId>,
     rewrite: Option<Rewrite>,
     /// The last pending change whose lines are in the files.
     rewritten: LogIndex,
@@ -113,6 +116,7 @@ impl AddressBook {
             followed: Stored::default(),
             is_following: false,
             has_had_others: false,
+            unlisted: BTreeSet::new(),
             rewrite: None,
             rewritten: LogIndex(0),
             reported: TableReport::default(),
@@ -182,9 +186,17 @@ impl AddressBook {
     /// Takes the stored lines into the table. The membership must have everything that a serving leader has committed.
     pub fn follow(&mut self, membership: &Membership) {
         self.observe(membership);
-        if self.is_following || !self.is_member() {
+        let has_found_unlisted = self.unlisted.iter().any(|&server| self.is_linked_at_line(server));
+        if self.is_following && !has_found_unlisted || !self.is_member() {
             return;
         }
+        let candidates = if self.has_followed() { &self.unlisted } else { &self.stored.voters };
+        let is_unlisted = |server: &ServerId| {
+            self.stored.begun().is_none()
+                && !self.file.contains_key(server)
+                && !self.is_linked_at_line(*server)
+        };
+        self.unlisted = candidates.iter().copied().filter(is_unlisted).collect();
         let (stored, has_reconfig) = (&self.stored, self.policy.has_reconfig);
         for (server, line) in stored.newest_lines() {
             let listed = self.table.get(server);
@@ -201,7 +213,9 @@ impl AddressBook {
         self.has_had_others |= stored.newest_lines().any(|(server, _)| server != self.own);
         let replaces_file = has_reconfig && (self.has_had_others || self.file.len() == 1);
         self.table.retain(|server| stored.has(server) || !replaces_file && self.file.contains_key(&server));
-        if (stored.version(), stored.begun()) != (self.followed.version(), self.followed.begun()) {
+        if has_found_unlisted
+            || (stored.version(), stored.begun()) != (self.followed.version(), self.followed.begun())
+        {
             if replaces_file {
                 self.rewrite = Some(self.lines_for_files());
             } else {
@@ -215,21 +229,15 @@ impl AddressBook {
         let line = |(server, stored): (ServerId, &ServerSpec)| {
             Some((server, ServerSpec { role: stored.role, ..self.table.get(server)?.clone() }))
         };
-        let lines = self.stored.newest_lines().filter_map(line).collect();
+        let listed = self.stored.newest_lines().filter(|(server, _)| !self.unlisted.contains(server));
+        let lines = listed.filter_map(line).collect();
         Rewrite { lines, version: self.stored.version(), pending: self.stored.begun() }
     }
 
     /// Takes the lines that must be written to the configuration files. Those of a pending change wait until a majority answers there,
-    /// or a restart would use a typing error. Others wait for each voter that the files lack, because an operator may have deleted its line.
+    /// or a restart would use a typing error.
     pub fn take_rewrite(&mut self) -> Option<Rewrite> {
-        let Rewrite { lines, pending, .. } = self.rewrite.as_ref()?;
-        let is_due = if pending.is_some() {
-            self.answers_at_pending_lines(|_| true)
-        } else {
-            let mut unlisted =
-                lines.iter().filter(|(server, line)| line.votes() && !self.file.contains_key(server));
-            unlisted.all(|(&server, _)| self.is_linked_at_line(server))
-        };
+        let is_due = self.rewrite.as_ref()?.pending.is_none() || self.answers_at_pending_lines(|_| true);
         self.rewrite.take_if(|_| is_due)
     }
 

@@ -129,8 +129,13 @@ fn following_replaces_the_lines_with_reconfig_and_fills_them_without() {
             AddressBook::new(1.into(), lines("a y z - e"), Policy { has_reconfig, ..Policy::default() });
         book.follow(state("a b ? d").membership());
         assert_eq!(targets(&mut book), dialed);
-        assert_eq!(book.take_rewrite(), None, "the line of a voter that is gone stays deleted");
+        assert_eq!(
+            book.take_rewrite().map(|it| it.lines),
+            has_reconfig.then(|| lines("a b z")),
+            "4 may be gone"
+        );
         link(&mut book, 4, "a b z d", &[1]);
+        book.follow(state("a b ? d").membership());
         assert_eq!(book.take_rewrite().map(|it| it.lines), has_reconfig.then(|| lines("a b z d")));
     }
 }

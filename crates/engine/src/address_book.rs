@@ -87,7 +87,7 @@ pub struct AddressBook {
     has_had_others: bool,
     /// The voters that the files have lacked since the start. An operator may have deleted their lines, so only a link or a `reconfig`
     /// brings those back.
-    unlisted: BTreeSet<ServerId>,
+    missing_voters: BTreeSet<ServerId>,
     rewrite: Option<Rewrite>,
     /// The last pending change whose lines are in the files.
     rewritten: LogIndex,
@@ -116,7 +116,7 @@ impl AddressBook {
             followed: Stored::default(),
             is_following: false,
             has_had_others: false,
-            unlisted: BTreeSet::new(),
+            missing_voters: BTreeSet::new(),
             rewrite: None,
             rewritten: LogIndex(0),
             reported: TableReport::default(),
@@ -186,17 +186,13 @@ impl AddressBook {
     /// Takes the stored lines into the table. The membership must have everything that a serving leader has committed.
     pub fn follow(&mut self, membership: &Membership) {
         self.observe(membership);
-        let has_found_unlisted = self.unlisted.iter().any(|&server| self.is_linked_at_line(server));
-        if self.is_following && !has_found_unlisted || !self.is_member() {
+        if !self.is_member() {
             return;
         }
-        let candidates = if self.has_followed() { &self.unlisted } else { &self.stored.voters };
-        let is_unlisted = |server: &ServerId| {
-            self.stored.begun().is_none()
-                && !self.file.contains_key(server)
-                && !self.is_linked_at_line(*server)
-        };
-        self.unlisted = candidates.iter().copied().filter(is_unlisted).collect();
+        let has_found_voter = self.update_missing_voters();
+        if self.is_following && !has_found_voter {
+            return;
+        }
         let (stored, has_reconfig) = (&self.stored, self.policy.has_reconfig);
         for (server, line) in stored.newest_lines() {
             let listed = self.table.get(server);
@@ -213,7 +209,7 @@ impl AddressBook {
         self.has_had_others |= stored.newest_lines().any(|(server, _)| server != self.own);
         let replaces_file = has_reconfig && (self.has_had_others || self.file.len() == 1);
         self.table.retain(|server| stored.has(server) || !replaces_file && self.file.contains_key(&server));
-        if has_found_unlisted
+        if has_found_voter
             || (stored.version(), stored.begun()) != (self.followed.version(), self.followed.begun())
         {
             if replaces_file {
@@ -225,11 +221,24 @@ impl AddressBook {
         (self.followed, self.is_following, self.is_stale) = (self.stored.clone(), true, true);
     }
 
+    /// Returns whether one of them has been linked, so that its line must be written.
+    fn update_missing_voters(&mut self) -> bool {
+        let has_found = self.missing_voters.iter().any(|&server| self.is_linked_at_line(server));
+        let candidates = if self.has_followed() { &self.missing_voters } else { &self.stored.voters };
+        let is_missing = |server: &ServerId| {
+            self.stored.begun().is_none()
+                && !self.file.contains_key(server)
+                && !self.is_linked_at_line(*server)
+        };
+        self.missing_voters = candidates.iter().copied().filter(is_missing).collect();
+        has_found
+    }
+
     fn lines_for_files(&self) -> Rewrite {
         let line = |(server, stored): (ServerId, &ServerSpec)| {
             Some((server, ServerSpec { role: stored.role, ..self.table.get(server)?.clone() }))
         };
-        let listed = self.stored.newest_lines().filter(|(server, _)| !self.unlisted.contains(server));
+        let listed = self.stored.newest_lines().filter(|(server, _)| !self.missing_voters.contains(server));
         let lines = listed.filter_map(line).collect();
         Rewrite { lines, version: self.stored.version(), pending: self.stored.begun() }
     }

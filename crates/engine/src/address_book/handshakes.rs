@@ -36,7 +36,7 @@ impl AddressBook {
                 Objection::OtherHistory
             });
         }
-        self.objection(peer, peer.boot, None, state).map_or(Ok(()), Err)
+        self.objection(peer, 0, None, state).map_or(Ok(()), Err)
     }
 
     /// Checks the answer of a server of this cluster, or of an empty one, before [`check_peer`](Self::check_peer). `address` is `None` if the
@@ -60,16 +60,15 @@ impl AddressBook {
         if self.is_outdated_by(peer, state) && self.table.has(peer.server) {
             return Err(self.yield_to(peer, self.conflict_with(peer)));
         }
-        self.objection(peer, peer.boot, address, state).map_or(Ok(()), Err)
+        self.objection(peer, 0, address, state).map_or(Ok(()), Err)
     }
 
     /// Returns the servers whose links must end, because this one has learned what a handshake would refuse them for.
     pub fn outdated_links(&self, state: &State) -> Vec<ServerId> {
         let is_outdated = |(peer, place): &(&Introduction, &Place)| {
             // The linked process may have registered its own boot since the handshake.
-            let boot = peer.boot.map(|boot| if boot == 0 { 0 } else { boot.saturating_add(1) });
             **place == Place::Elsewhere && !self.admits(peer.server, Location::Elsewhere)
-                || self.objection(peer, boot, self.links.dialed(peer.server), state).is_some()
+                || self.objection(peer, 1, self.links.dialed(peer.server), state).is_some()
         };
         self.links.up().filter(is_outdated).map(|(peer, _)| peer.server).collect()
     }
@@ -77,7 +76,7 @@ impl AddressBook {
     fn objection(
         &self,
         peer: &Introduction,
-        boot: Option<u32>,
+        later_boots: u32,
         dialed: Option<&QuorumAddress>,
         state: &State,
     ) -> Option<Objection> {
@@ -93,8 +92,10 @@ impl AddressBook {
         let listed = self.addresses(peer.server);
         let mut addresses = dialed.into_iter().chain(listed.iter().filter(|_| dialed.is_none()));
         // A new disk has no boot yet.
-        let has_missed_boot =
-            boot.filter(|&boot| boot > 0).map(|boot| boot < crate::last_boot(peer.server, state, &[]));
+        let has_missed_boot = peer
+            .boot
+            .filter(|&boot| boot > 0)
+            .map(|boot| boot.saturating_add(later_boots) < crate::last_boot(peer.server, state, &[]));
         addresses
             .find(|it| self.is_left_behind(peer, has_missed_boot, it))
             .cloned()

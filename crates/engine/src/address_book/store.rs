@@ -101,7 +101,7 @@ impl AddressBook {
             self.table.get(server).filter(|_| self.is_linked_at_line(server))?
         } else if let Some(line) = tables.in_use(server).next() {
             line
-        } else if is_sole_voter && !self.names_another_member() {
+        } else if is_sole_voter {
             own_line
         } else {
             return None;
@@ -119,11 +119,6 @@ impl AddressBook {
         }
         let client = in_use.client.clone().or_else(|| own_line.client.clone());
         Some(ServerSpec { addresses: in_use.addresses.clone(), role: stored.role, client })
-    }
-
-    fn names_another_member(&self) -> bool {
-        let mut others = self.stored.lines.iter().filter(|(server, _)| **server != self.own);
-        others.any(|(&server, stored)| self.table.get(server).is_some_and(|line| share_address(line, stored)))
     }
 
     fn tables(&self) -> Tables<'_> {

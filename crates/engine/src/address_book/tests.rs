@@ -129,15 +129,19 @@ fn following_replaces_the_lines_with_reconfig_and_fills_them_without() {
             AddressBook::new(1.into(), lines("a y z - e"), Policy { has_reconfig, ..Policy::default() });
         book.follow(state("a b ? d").membership());
         assert_eq!(targets(&mut book), dialed);
-        assert_eq!(
-            book.take_rewrite().map(|it| it.lines),
-            has_reconfig.then(|| lines("a b z")),
-            "4 may be gone"
-        );
-        link(&mut book, 4, "a b z d", &[1]);
-        book.follow(state("a b ? d").membership());
-        assert_eq!(book.take_rewrite().map(|it| it.lines), has_reconfig.then(|| lines("a b z d")));
+        assert_eq!(book.take_rewrite().map(|it| it.lines), has_reconfig.then(|| lines("a b z")));
     }
+}
+
+#[test]
+fn the_deleted_line_of_a_voter_is_written_again_only_when_that_voter_is_linked() {
+    let mut book =
+        AddressBook::new(1.into(), lines("a b c"), Policy { has_reconfig: true, ..Policy::default() });
+    book.follow(state("a b c d").membership());
+    assert_eq!(book.take_rewrite().map(|it| it.lines), Some(lines("a b c")));
+    link(&mut book, 4, "a b c d", &[1]);
+    book.follow(state("a b c d").membership());
+    assert_eq!(book.take_rewrite().map(|it| it.lines), Some(lines("a b c d")));
 }
 
 #[test]
@@ -212,6 +216,21 @@ fn a_link_completes_a_line_without_an_address() {
 fn an_only_member_stores_its_own_line() {
     for (file, expected) in [("a", "-"), ("x", "x"), ("0.0.0.0", "0.0.0.0")] {
         assert_eq!(correction(&book(file, "a")), Some((lines(expected), expected != "-")), "{file}");
+    }
+}
+
+#[test]
+fn the_clone_of_a_sole_voter_drops_the_line_of_its_original_observer() {
+    let mut members = state("a b").membership().clone();
+    let observer = ServerSpec { role: Role::Observer, ..lines("- b")[&2.into()].clone() };
+    members.members.get_mut(&Slot(2)).unwrap().spec = observer;
+    members.voters.remove(&NodeId(2));
+    for own in ["x", "0.0.0.0"] {
+        let mut book = book(&format!("{own} b"), "a");
+        book.observe(&members);
+        let mut expected = lines(own);
+        expected.insert(2.into(), placeholder(2.into(), Role::Observer));
+        assert_eq!(correction(&book), Some((expected, true)));
     }
 }
 

@@ -166,9 +166,10 @@ impl Reconfiguration {
     fn advance(&mut self, inputs: &Inputs<'_>) -> Vec<Action> {
         let (&Inputs { members, peers, now, .. }, begun) = (inputs, inputs.begun());
         // The replacement may be that of an earlier leader, which had no quorum to commit it.
-        match members.replaced_node() {
-            Some((_, old)) if peers.is_own_or_up(old) => return self.abandon(inputs),
-            Some((_, old)) if !self.is_gone(old, peers, now) => return Vec::new(),
+        let replaced = members.replaced_node().map(|(_, old)| old);
+        match replaced {
+            Some(old) if peers.is_own_or_up(old) => return self.abandon(inputs),
+            Some(old) if !self.is_gone(old, peers, now) => return Vec::new(),
             _ => {}
         }
         let step = match self.next_step(&prospective::hide(members, peers, now), inputs) {
@@ -178,8 +179,7 @@ impl Reconfiguration {
         self.is_in_progress = begun.is_some() || step != Step::Idle;
         if begun.is_some() && begun != self.accepted {
             // Its member counts as unreachable, but the replacement of a learner costs no vote.
-            let replaces_learner =
-                members.replaced_node().is_some_and(|(_, old)| members.learners.contains(&old));
+            let replaces_learner = replaced.is_some_and(|old| members.learners.contains(&old));
             if inputs.expansion.is_complete()
                 && !replaces_learner
                 && !members.has_target_quorum(|slot| inputs.is_reachable(slot))

@@ -1307,12 +1307,31 @@ impl Core {
             }
             Action::TransferTo(node) => self.replicator.transfer_leadership(node),
             Action::TransferToListed(lines) => {
-                let health = self.service_view(now);
-                if let Some(succession) = self.service.succession(&health, view!(self)) {
-                    self.placement.transfer_to_listed(&lines, &succession, &mut self.replicator, now);
+                self.transfer_among(&|server, _| lines.contains_key(&server), TransferReason::Unlisted, now);
+            }
+            Action::TransferToReach(member, voters) => {
+                if self.transfer_among(&|_, node| voters.contains(&node), TransferReason::Unreached, now) {
+                    self.settings.address_book.iter().for_each(|book| book.lock().handed_over_for(member));
                 }
             }
         }
+    }
+
+    /// Returns whether a transfer of leadership to the best of the eligible voters has begun.
+    fn transfer_among(
+        &mut self,
+        is_eligible: &dyn Fn(ServerId, NodeId) -> bool,
+        reason: TransferReason,
+        now: MonoTime,
+    ) -> bool {
+        let health = self.service_view(now);
+        let Some(succession) = self.service.succession(&health, view!(self)) else { return false };
+        let best = succession.best(succession.candidates().filter(|it| is_eligible(it.server, it.node)));
+        let Some(best) = best.filter(|_| self.placement.may_start_transfer(&self.replicator)) else {
+            return false;
+        };
+        self.placement.transfer(best.node, reason, &mut self.replicator, now);
+        true
     }
 
     fn membership_applied(&mut self) {

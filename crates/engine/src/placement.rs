@@ -86,6 +86,8 @@ pub enum TransferReason {
     Disk,
     #[error("the edited server.N lines do not list it")]
     Unlisted,
+    #[error("a member is linked only with other voters")]
+    Unreached,
 }
 
 /// The reason why a member cannot become the leader now. It displays as a clause about that member.

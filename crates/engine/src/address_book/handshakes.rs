@@ -134,7 +134,8 @@ impl AddressBook {
             !address.has_host_of(ours) && (has_missed_move || has_missed_boot == Some(true))
         } else {
             // A leader has found the member at no line. The move may have been called off before it has run elsewhere.
-            is_placeholder(ours) && has_missed_move && has_missed_boot != Some(false)
+            let may_vote = ours.votes() || claim.is_voter;
+            is_placeholder(ours) && may_vote && has_missed_move && has_missed_boot != Some(false)
         }
     }
 

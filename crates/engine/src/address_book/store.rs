@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use ostler_tree::{ServerLines, has_address, is_moved, placeholder};
-use ostler_types::ServerId;
 use ostler_types::member::ServerSpec;
 use ostler_types::quorum::Quorum;
+use ostler_types::{NodeId, ServerId};
 
 use super::{AddressBook, QuorumAddress, TableReport};
 use crate::identity::share_address;
@@ -140,6 +140,30 @@ impl AddressBook {
             }
             Cow::Owned(TableReport { lines, linked, rewritten: self.stored.begun().unwrap_or_default() })
         })
+    }
+
+    /// Returns a member that has never linked with this process, and the voters that are linked with it and with all that this server is.
+    /// It may have missed this server's move, and only a leader that it is linked with can tell it.
+    pub(crate) fn unreached_member(&self) -> Option<(ServerId, Vec<NodeId>)> {
+        self.stored.lines.keys().filter(|server| !self.known.contains(server)).find_map(|&member| {
+            let reaches_all = |voter: &ServerId| {
+                let mut wanted = self
+                    .reported
+                    .linked
+                    .iter()
+                    .filter(|it| *it != voter && self.stored.has(**it))
+                    .chain([&member]);
+                self.links.report(*voter).is_some_and(|report| wanted.all(|it| report.linked.contains(it)))
+            };
+            let voters = self.reported.linked.intersection(&self.stored.voters).copied().filter(reaches_all);
+            let nodes = Vec::from_iter(voters.filter_map(|voter| self.links.node(voter)));
+            (!nodes.is_empty()).then_some((member, nodes))
+        })
+    }
+
+    /// Records that leadership was handed over for this member, so that it happens only once.
+    pub(crate) fn handed_over_for(&mut self, member: ServerId) {
+        self.known.insert(member);
     }
 
     /// Returns the servers that would find those of the pending change after a crash.

@@ -235,6 +235,19 @@ fn the_clone_of_a_sole_voter_drops_the_line_of_its_original_observer() {
 }
 
 #[test]
+fn a_member_that_only_other_voters_reach_needs_another_leader_once() {
+    let mut book = book("a b c d", "a b c d");
+    link(&mut book, 2, "a b c d", &[1, 4]);
+    link(&mut book, 3, "a b c d", &[1, 2]);
+    book.take_report();
+    assert_eq!(book.unreached_member(), None, "server 2 would lose server 3");
+    link(&mut book, 2, "a b c d", &[1, 3, 4]);
+    assert_eq!(book.unreached_member(), Some((4.into(), vec![NodeId(2)])));
+    book.handed_over_for(4.into());
+    assert_eq!(book.unreached_member(), None);
+}
+
+#[test]
 fn a_server_of_the_previous_release_counts_with_the_addresses_that_it_dials() {
     for (is_at_home, expected) in [(true, "-"), (false, "- - ?")] {
         let (mut book, old) = (book("a b z", "a b c"), Introduction { is_at_home, ..peer(2, "a b z") });

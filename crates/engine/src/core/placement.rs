@@ -6,7 +6,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ostler_replication::{PeerProgress, Replicator};
-use ostler_tree::ServerLines;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{NodeId, ServerId, Term};
 
@@ -151,22 +150,6 @@ impl Placement {
         Ok(Move { server: target.server, penalty })
     }
 
-    /// Transfers leadership to a voter that `lines` list.
-    pub(super) fn transfer_to_listed(
-        &mut self,
-        lines: &ServerLines,
-        succession: &Succession<'_>,
-        replicator: &mut Replicator,
-        now: MonoTime,
-    ) {
-        let listed = succession.candidates().filter(|member| lines.contains_key(&member.server));
-        if let Some(member) = succession.best(listed)
-            && self.may_start_transfer(replicator)
-        {
-            self.transfer(member.node, TransferReason::Unlisted, replicator, now);
-        }
-    }
-
     pub(super) fn expire_transfer(&mut self, now: MonoTime) {
         self.transfer.take_if(|transfer| transfer.until <= now);
     }
@@ -202,7 +185,7 @@ impl Placement {
         }
     }
 
-    fn may_start_transfer(&self, replicator: &Replicator) -> bool {
+    pub(super) fn may_start_transfer(&self, replicator: &Replicator) -> bool {
         self.transfer.is_none() && replicator.may_propose()
     }
 
@@ -245,7 +228,7 @@ impl Placement {
         match reason {
             TransferReason::Requested => self.placed_term = term,
             TransferReason::Penalty(_) | TransferReason::Disk | TransferReason::Unlisted => self.suspend(now),
-            TransferReason::Drained | TransferReason::Priority => {}
+            TransferReason::Drained | TransferReason::Priority | TransferReason::Unreached => {}
         }
         if let Some(link) = peers.link(leader) {
             effects.notice(CoreNotice::Transferred { to: link.server, term, reason });

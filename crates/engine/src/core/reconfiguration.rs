@@ -35,6 +35,8 @@ const NEW_LEADER_MS: Millis = Millis(2_000);
 const AWAIT_ABSENT_MS: Millis = Millis(5_000);
 /// Time for which a server's old disk must be disconnected before an empty disk may replace it.
 const REPLACE_AFTER_MS: Millis = Millis(5_000);
+/// Time for which a member must have been linked with other voters, and never with the leader, before one of those gets leadership.
+const HAND_OVER_AFTER_MS: Millis = Millis(5_000);
 /// Interval between checks for pending membership changes.
 const CHECK_INTERVAL_MS: Millis = Millis(50);
 /// A proposed step of membership that has not applied after this time is proposed again.
@@ -48,6 +50,8 @@ pub(super) struct Reconfiguration {
     proposed: Option<(MonoTime, LogIndex)>,
     /// Time since which servers have been missing.
     waiting_since: Option<MonoTime>,
+    /// Time since which a member has been linked only with other voters.
+    unreached_since: Option<MonoTime>,
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
     accepted_at: MonoTime,
@@ -82,6 +86,8 @@ pub(super) enum Action {
     TransferTo(NodeId),
     /// Transfer leadership to the best voter in these lines.
     TransferToListed(ServerLines),
+    /// Transfer leadership to the best of these voters, which reach a member that the leader does not.
+    TransferToReach(ServerId, Vec<NodeId>),
 }
 
 impl Inputs<'_> {
@@ -160,7 +166,16 @@ impl Reconfiguration {
         if !expansion.must_delay(members, settings, peers, now) {
             actions.extend(self.advance(inputs));
         }
+        actions.extend(self.reach_all(inputs));
         actions
+    }
+
+    /// Asks for another leader if this server [cannot reach](crate::address_book::AddressBook::unreached_member) a member.
+    fn reach_all(&mut self, inputs: &Inputs<'_>) -> Option<Action> {
+        let (book, since) = (inputs.settings.address_book.as_ref()?.lock(), self.unreached_since.take());
+        let (member, voters) = book.unreached_member().filter(|_| inputs.begun().is_none())?;
+        let since = *self.unreached_since.insert(since.unwrap_or(inputs.now));
+        (inputs.now.since(since) >= HAND_OVER_AFTER_MS).then_some(Action::TransferToReach(member, voters))
     }
 
     fn advance(&mut self, inputs: &Inputs<'_>) -> Vec<Action> {

@@ -71,6 +71,7 @@ fn apply(action: &Action, state: &mut State) -> String {
             format!("{step:?} {}", node.0)
         }
         Action::TransferTo(node) => format!("TransferTo {}", node.0),
+        Action::TransferToReach(..) => "TransferToReach".to_owned(),
         Action::TransferToListed(_) => "TransferToListed".to_owned(),
     }
 }

@@ -12,13 +12,16 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::config::{Loaded, TlsSettings};
 use crate::error::TlsError;
 use crate::store::read_file;
+use crate::stores::Stores;
 use crate::verify::ClientTrust;
 
 /// Detects changes to the files of a configuration.
 #[derive(Debug)]
 pub struct Reloader<C> {
-    settings: TlsSettings,
-    load: fn(&TlsSettings) -> Result<Loaded<C>, TlsError>,
+    /// The stores in use.
+    stores: Stores,
+    read: fn(&TlsSettings) -> Result<Stores, TlsError>,
+    build: fn(&Stores) -> Result<Loaded<C>, TlsError>,
     /// Hash of the file contents at the last load attempt, successful or not.
     last_loaded: u64,
     /// Hash of the file contents at the last poll.
@@ -28,46 +31,59 @@ pub struct Reloader<C> {
 impl Reloader<ServerConfig> {
     /// Loads the initial server configuration and returns it with a reloader for its files.
     pub fn server(settings: TlsSettings) -> Result<(Loaded<ServerConfig>, Self), TlsError> {
-        Self::start(settings, TlsSettings::server)
+        Self::start(&settings, TlsSettings::server_stores, Stores::server)
     }
 }
 
 impl Reloader<ClientConfig> {
     /// Loads the initial client configuration and returns it with a reloader for its files.
     pub fn client(settings: TlsSettings) -> Result<(Loaded<ClientConfig>, Self), TlsError> {
-        Self::start(settings, TlsSettings::client)
+        Self::start(&settings, |settings| Stores::read(settings, true), Stores::client)
     }
 }
 
 impl Reloader<ClientTrust> {
     /// Loads the check that a server with these settings applies to client certificates, and watches its files.
     pub fn client_trust(settings: TlsSettings) -> Result<(Loaded<ClientTrust>, Self), TlsError> {
-        Self::start(settings, TlsSettings::client_trust)
+        Self::start(
+            &TlsSettings { key_store: None, ..settings },
+            |settings| Stores::read(settings, true),
+            Stores::client_trust,
+        )
     }
 }
 
 impl<C> Reloader<C> {
     fn start(
-        settings: TlsSettings,
-        load: fn(&TlsSettings) -> Result<Loaded<C>, TlsError>,
+        settings: &TlsSettings,
+        read: fn(&TlsSettings) -> Result<Stores, TlsError>,
+        build: fn(&Stores) -> Result<Loaded<C>, TlsError>,
     ) -> Result<(Loaded<C>, Self), TlsError> {
         let contents = hash_files(&settings.files());
-        let loaded = load(&settings)?;
-        Ok((loaded, Self { settings, load, last_loaded: contents, seen: contents }))
+        let stores = read(settings)?;
+        Ok((build(&stores)?, Self { stores, read, build, last_loaded: contents, seen: contents }))
     }
 
     /// Polls the files; call this every few seconds. Changed files are loaded once they are identical in two
     /// consecutive polls, so a partially written file is not reported as corrupt. On an error, log it and keep the old
-    /// configuration. Each change yields at most one error.
+    /// configuration. Each change yields at most one error. The loss of a revocation list is an error, and so is an older list.
     pub fn check(&mut self) -> Option<Result<Loaded<C>, TlsError>> {
-        let contents = hash_files(&self.settings.files());
+        let contents = hash_files(&self.stores.settings().files());
         let settled = contents == self.seen;
         self.seen = contents;
         if !settled || contents == self.last_loaded {
             return None;
         }
         self.last_loaded = contents;
-        Some((self.load)(&self.settings))
+        Some(self.load())
+    }
+
+    fn load(&mut self) -> Result<Loaded<C>, TlsError> {
+        let stores = (self.read)(self.stores.settings())?;
+        if let Some(loss) = stores.missing_revocations(&self.stores) {
+            return Err(TlsError::Setting(loss));
+        }
+        (self.build)(&stores).inspect(|_| self.stores = stores)
     }
 }
 

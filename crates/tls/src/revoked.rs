@@ -3,7 +3,7 @@
 //! ZooKeeper has no such setting: Java fetches CRLs from the URLs in certificates. This module fetches nothing and
 //! accepts any certificate that is not listed. A CRL whose update is overdue still applies, with a warning.
 //!
-//! Invariant: a listed serial number revokes a certificate, unless signatures or names show that the list is another issuer's.
+//! Invariant: a serial number that is listed under a certificate's issuer revokes it, unless the key that has signed it has a verified list.
 
 mod list;
 
@@ -27,8 +27,8 @@ pub(crate) struct Revoked {
     lists: Vec<(List, Option<Signer>)>,
     /// The trusted authorities, and the intermediate ones in the file.
     known: Vec<Signer>,
-    /// The number of the former, which come first.
-    trusted: usize,
+    /// For each of those, the position of the trusted authority from which it descends.
+    roots: Vec<usize>,
     /// Trusted authorities that are revoked themselves.
     withdrawn: Vec<Signer>,
 }
@@ -43,7 +43,12 @@ impl Revoked {
             let known = Vec::from_iter(
                 trusted.iter().filter_map(|der| Some(Signer::of(&certificate::parse(der).ok()?))),
             );
-            return Ok(Revoked { lists: Vec::new(), trusted: known.len(), known, withdrawn: Vec::new() });
+            return Ok(Revoked {
+                lists: Vec::new(),
+                roots: Vec::from_iter(0..known.len()),
+                known,
+                withdrawn: Vec::new(),
+            });
         };
         let lists = Lists::parse(&read_file(path)?);
         lists.and_then(|lists| Self::new(lists, trusted, algorithms)).map_err(|problem| problem.at(path))
@@ -58,8 +63,15 @@ impl Revoked {
         let trusted = Vec::from_iter(trusted.iter().filter_map(|der| certificate::parse(der).ok()));
         let mut known = Vec::from_iter(trusted.iter().map(Signer::of));
         let mut others = Vec::from_iter(certificates.iter().filter_map(|der| certificate::parse(der).ok()));
-        while let Some(at) = others.iter().position(|it| it.is_ca() && is_signed_by(it, &known, algorithms)) {
+        let mut roots = Vec::from_iter(0..known.len());
+        while let Some((at, issuer)) = others
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.is_ca())
+            .find_map(|(at, it)| Some((at, signer_of(it, &known, algorithms)?)))
+        {
             known.push(Signer::of(&others.swap_remove(at)));
+            roots.push(roots[issuer]);
         }
         // An authority may sign its lists with a second key under the same name.
         let principal = |certificate: &X509Certificate<'_>| {
@@ -75,7 +87,7 @@ impl Revoked {
             list.find_signer(&signed, &keys, algorithms).map(|at| (list, at.map(|at| owners[at].clone())))
         };
         let lists = lists.into_iter().map(attribute).collect::<Result<_, _>>()?;
-        let mut revoked = Revoked { lists, known, trusted: trusted.len(), withdrawn: Vec::new() };
+        let mut revoked = Revoked { lists, known, roots, withdrawn: Vec::new() };
         let mut valid = trusted;
         while let Some(at) = valid.iter().position(|it| revoked.contains(it, algorithms)) {
             let signer = Signer::of(&valid.swap_remove(at));
@@ -98,18 +110,16 @@ impl Revoked {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> bool {
         let serial = serial(certificate.raw_serial());
+        let is_of_its_key = |signer: &Option<Signer>| {
+            signer.as_ref().is_some_and(|it| it.has_signed(certificate, algorithms) == Some(true))
+        };
         let applies = |(list, signer): &(List, Option<Signer>)| {
-            let has_issuer = || list.issuer == certificate::comparable_name(certificate.issuer());
-            match signer {
-                Some(signer) => signer.has_signed(certificate, algorithms).unwrap_or_else(has_issuer),
-                // No known authority has signed a checked list, so it is not about their certificates.
-                None => {
-                    has_issuer() && !(list.is_checked && is_signed_by(certificate, &self.known, algorithms))
-                }
-            }
+            is_of_its_key(signer)
+                || list.issuer == certificate::comparable_name(certificate.issuer())
+                    && !self.lists.iter().any(|(_, signer)| is_of_its_key(signer))
         };
         self.lists.iter().filter(|(list, _)| list.serials.contains(serial)).any(applies)
-            || is_signed_by(certificate, &self.withdrawn, algorithms)
+            || signer_of(certificate, &self.withdrawn, algorithms).is_some()
     }
 
     /// Describes the lists that are overdue or may not apply, and the revoked authorities.
@@ -122,25 +132,39 @@ impl Revoked {
         self.lists.iter().filter_map(|(list, _)| list.overdue()).chain(unverified).chain(withdrawn).collect()
     }
 
-    /// Returns the issuer of a list in `old` that has no successor, unless it is no longer trusted. Also returns whether a list that
-    /// cannot be verified has taken its place.
-    pub(crate) fn lacks_list_of<'a>(&self, old: &'a Revoked) -> Option<(&'a str, bool)> {
-        let has = |signers: &[Signer], signer: &Signer| signers.iter().any(|it| it.key == signer.key);
-        let unverified =
-            |revoked: &Revoked| revoked.lists.iter().filter(|(_, signer)| signer.is_none()).count();
-        let is_missing = |(list, signer): &&(List, Option<Signer>)| {
-            let succeeds = |(new, its): &(List, Option<Signer>)| match (signer, its) {
-                (Some(signer), Some(its)) => signer.key == its.key,
-                (Some(signer), None) if new.is_checked && has(&self.known, signer) => false,
-                _ => new.issuer == list.issuer,
-            };
-            let is_distrusted =
-                signer.as_ref().is_some_and(|it| has(&old.known[..old.trusted], it) && !has(&self.known, it));
-            !is_distrusted && !self.lists.iter().any(succeeds)
+    /// Describes a list in `old` that is missing, or that an older one has replaced. Those of authorities that are no longer trusted may go.
+    pub(crate) fn loss_since(&self, old: &Revoked) -> Option<String> {
+        let is_gone = |signer: &Signer| self.known.iter().all(|it| it.key != signer.key);
+        let is_distrusted = |signer: &Signer| {
+            let mut roots = old.known.iter().zip(&old.roots).filter(|(it, _)| it.key == signer.key);
+            is_gone(signer) && roots.all(|(_, &root)| is_gone(&old.known[root]))
         };
-        let (list, signer) =
-            old.lists.iter().filter(is_missing).max_by_key(|(_, signer)| signer.is_some())?;
-        Some((&list.subject, signer.is_some() && unverified(self) > unverified(old)))
+        old.lists.iter().filter(|(_, signer)| !signer.as_ref().is_some_and(is_distrusted)).find_map(
+            |(list, signer)| {
+                let has_same_key =
+                    |(new, its): &&(List, Option<Signer>)| match signer.as_ref().zip(its.as_ref()) {
+                        Some((signer, its)) => signer.key == its.key,
+                        None => (&new.issuer, &new.key_id) == (&list.issuer, &list.key_id),
+                    };
+                let mut issues = self
+                    .lists
+                    .iter()
+                    .filter(has_same_key)
+                    .filter(|(new, _)| new.scope == list.scope)
+                    .peekable();
+                if issues.peek().is_some() {
+                    return issues
+                        .all(|(new, _)| new.is_older_than(list))
+                        .then(|| format!("has an older list of {} than the one in use", list.subject));
+                }
+                // An authority with a new key may have taken over the entries.
+                let covers = |(new, _): &(List, _)| {
+                    new.issuer == list.issuer && new.serials.is_superset(&list.serials)
+                };
+                (!self.lists.iter().any(covers))
+                    .then(|| format!("no longer has a valid list of {}", list.subject))
+            },
+        )
     }
 
     /// Returns a value that differs if other certificates are listed, but not if a list was only issued again.
@@ -152,11 +176,12 @@ impl Revoked {
     }
 }
 
-fn is_signed_by(
+fn signer_of(
     certificate: &X509Certificate<'_>,
     signers: &[Signer],
     algorithms: &WebPkiSupportedAlgorithms,
-) -> bool {
-    let mut named = signers.iter().filter(|signer| signer.is_named(certificate.issuer()));
-    named.any(|signer| signer.has_signed(certificate, algorithms) == Some(true))
+) -> Option<usize> {
+    signers.iter().position(|it| {
+        it.is_named(certificate.issuer()) && it.has_signed(certificate, algorithms) == Some(true)
+    })
 }

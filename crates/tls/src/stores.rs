@@ -53,19 +53,17 @@ impl TlsSettings {
     /// Reads the files and builds a server configuration. Session tickets are valid only for this configuration, so a
     /// session that an earlier one admitted, perhaps with a since-revoked certificate, is not resumed.
     pub fn server(&self) -> Result<Loaded<ServerConfig>, TlsError> {
+        self.server_stores()?.server()
+    }
+
+    pub(crate) fn server_stores(&self) -> Result<Stores, TlsError> {
         self.key_store.as_ref().ok_or_else(no_key_store)?;
-        Stores::read(self, false)?.server()
+        Stores::read(self, false)
     }
 
     /// Reads the files and builds a client configuration.
     pub fn client(&self) -> Result<Loaded<ClientConfig>, TlsError> {
         Stores::read(self, true)?.client()
-    }
-
-    /// Reads the trust store and the revocation lists, to verify certificates that clients presented on another port.
-    pub(crate) fn client_trust(&self) -> Result<Loaded<ClientTrust>, TlsError> {
-        let stores = Stores::read(&TlsSettings { key_store: None, ..self.clone() }, true)?;
-        Ok(stores.loaded(ClientTrust(stores.required_trust()?)))
     }
 
     fn trust(&self, provider: &CryptoProvider, warnings: &mut Vec<String>) -> Result<Arc<Trust>, TlsError> {
@@ -209,6 +207,11 @@ impl Stores {
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own.key.clone()))),
             None => builder.with_no_client_auth(),
         }))
+    }
+
+    /// Returns the check of certificates that clients have presented on another port.
+    pub(crate) fn client_trust(&self) -> Result<Loaded<ClientTrust>, TlsError> {
+        Ok(self.loaded(ClientTrust(self.required_trust()?)))
     }
 
     fn required_trust(&self) -> Result<Arc<Trust>, TlsError> {

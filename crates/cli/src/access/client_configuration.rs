@@ -17,6 +17,7 @@ const SETTINGS: &[&str] = &[
     JAAS_FILE,
     "ostler.authFile",
     "ostler.server",
+    "ostler.ssl.crlFile",
     "sasl.client",
     "sasl.client.username",
     "sasl.clientconfig",
@@ -211,6 +212,7 @@ impl Reader<'_> {
             cipher_suites: list(self.text("ssl.ciphersuites")),
             key_store: self.store("ssl.keyStore"),
             trust_store: self.store("ssl.trustStore"),
+            revoked: self.file("ostler.ssl.crlFile"),
             ..TlsSettings::default()
         })
     }

@@ -171,6 +171,9 @@ impl CaDirectory {
 
     /// Adds certificates to the revocation list, and returns its path.
     pub(crate) fn revoke(&self, authority: &Authority, sets: &[CertificateSet]) -> Result<PathBuf> {
+        // Another run would drop these entries.
+        let lock = std::fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
+        let _lock = lock.map_err(|source| CertificateError::Read { path: self.dir.clone(), source })?;
         let (file, stores) = (self.dir.join(REVOKED), sets.iter().flat_map(CertificateSet::stores));
         let list = authority.revoke(&Vec::from_iter(stores), file.exists().then_some(&*file))?;
         replace(&file, list.as_bytes(), PUBLIC).map(|()| file)

@@ -61,8 +61,7 @@ pub(super) fn after_create(
                  steps in docs/manual/security.md.\n\n  \
                  sslQuorum=true\n  \
                  ssl.quorum.keyStore.location={SERVER_TLS_DIR}/{KEYS}\n  \
-                 ssl.quorum.trustStore.location={SERVER_TLS_DIR}/{TRUST}\n  \
-                 ssl.quorum.hostnameVerification=true\n"
+                 ssl.quorum.trustStore.location={SERVER_TLS_DIR}/{TRUST}\n"
             );
         }
     }

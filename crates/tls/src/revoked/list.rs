@@ -1,11 +1,13 @@
 //! Parses a file of revocation lists. Every part of it is used, or the file is refused.
 
+use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::time::SystemTime;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::CertificateDer;
 use x509_parser::extensions::ParsedExtension;
+use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
@@ -32,11 +34,16 @@ pub(super) struct List {
     pub(super) subject: String,
     /// As [`certificate::comparable_name`] gives it.
     pub(super) issuer: String,
-    key_id: Option<Vec<u8>>,
+    pub(super) key_id: Option<Vec<u8>>,
+    /// Its issuing distribution point. An authority may spread its certificates over several lists.
+    pub(super) scope: Option<Vec<u8>>,
+    /// Its CRL number.
+    sequence: Option<BigUint>,
+    issued: SystemTime,
     pub(super) serials: HashSet<Box<[u8]>>,
     due: Option<SystemTime>,
     /// Whether its signature could be checked with the keys of the known authorities that have its issuer's name.
-    pub(super) is_checked: bool,
+    is_checked: bool,
 }
 
 impl Lists {
@@ -113,6 +120,11 @@ impl List {
             subject: one_line(&identity::name(list.issuer())),
             issuer: certificate::comparable_name(list.issuer()),
             key_id,
+            scope: extensions()
+                .find(|it| matches!(it.parsed_extension(), ParsedExtension::IssuingDistributionPoint(_)))
+                .map(|it| it.value.to_vec()),
+            sequence: list.crl_number().cloned(),
+            issued: list.last_update().to_datetime().into(),
             serials: list.iter_revoked_certificates().map(|it| serial(it.raw_serial()).into()).collect(),
             due: list.next_update().map(|time| SystemTime::from(time.to_datetime())),
             is_checked: false,
@@ -124,7 +136,19 @@ impl List {
         format!("list {}, of {}", self.number, self.subject)
     }
 
+    pub(super) fn is_older_than(&self, other: &List) -> bool {
+        let by_number = self
+            .sequence
+            .as_ref()
+            .zip(other.sequence.as_ref())
+            .map_or(Ordering::Equal, |(own, its)| own.cmp(its));
+        by_number.then(self.issued.cmp(&other.issued)).is_lt()
+    }
+
     /// Returns the index of the key that has signed the list. Tools spell names in different ways, so all keys are tried.
+    ///
+    /// # Errors
+    /// The list is damaged, or cannot be told from a damaged one.
     pub(super) fn find_signer(
         &mut self,
         signed: &Signed<'_>,
@@ -134,18 +158,20 @@ impl List {
         let (named, others): (Vec<_>, Vec<_>) =
             known.iter().enumerate().partition(|(_, it)| it.name == self.issuer);
         self.is_checked = signed.is_supported(algorithms);
+        let mut is_doubtful = false;
         for (at, signer) in named.into_iter().chain(others) {
-            match signed.is_by(&signer.key, algorithms) {
-                Some(true) => return Ok(Some(at)),
-                Some(false) if self.key_id.is_some() && self.key_id == signer.key_id => {
-                    return Err(Problem::Damaged(format!(
-                        "{}, has an invalid signature; copy the file again",
-                        self.title()
-                    )));
-                }
-                Some(false) => {}
-                None => self.is_checked &= signer.name != self.issuer,
+            match (signed.is_by(&signer.key, algorithms), self.key_id.as_ref().zip(signer.key_id.as_ref())) {
+                (Some(true), _) => return Ok(Some(at)),
+                (Some(false), Some((own, its))) => is_doubtful |= own == its,
+                (Some(false), None) => is_doubtful |= signer.name == self.issuer,
+                (None, _) => self.is_checked &= signer.name != self.issuer,
             }
+        }
+        if is_doubtful && self.is_checked {
+            return Err(Problem::Damaged(format!(
+                "{}, has an invalid signature; copy the file again, or remove the list if its key is no longer trusted",
+                self.title()
+            )));
         }
         Ok(None)
     }
@@ -158,8 +184,8 @@ impl List {
             );
         }
         format!(
-            "{}, is signed by no trusted authority, or is damaged; remove it, copy it again, or append the certificate of its \
-             intermediate authority or its signer to the file",
+            "{}, is signed by no trusted authority, and applies by its issuer's name; append the certificate of its \
+             intermediate authority or its signer to the file, or remove it and restart",
             self.title()
         )
     }

@@ -13,6 +13,20 @@ const BEGIN: &str = "-----BEGIN ";
 pub(crate) const CERTIFICATE: [&str; 2] = ["CERTIFICATE", "X509 CERTIFICATE"];
 pub(crate) const REVOCATION_LIST: &str = "X509 CRL";
 
+/// The first lines of the descriptions that OpenSSL and GnuTLS print before a section.
+const DESCRIPTIONS: [&str; 4] =
+    ["Certificate Revocation List (CRL):", "Certificate:", "Bag Attributes", "X.509 Certificate "];
+/// The lines in those descriptions that are not indented.
+const HEADINGS: [&str; 5] = [
+    "Revoked Certificates:",
+    "No Revoked Certificates.",
+    "Key Attributes",
+    "Signature",
+    "Other Information:",
+];
+/// The beginnings of comments, and of OpenSSL's descriptions of one line.
+const REMARKS: [&str; 6] = ["#", "subject=", "issuer=", "lastUpdate=", "nextUpdate=", "crlNumber="];
+
 /// Returns the sections of a file. Like Java, ignores empty lines. The library's errors are not passed on, because they quote the file.
 pub(crate) fn sections(bytes: &[u8]) -> Result<Vec<pem::Pem>, Problem> {
     let text = ostler_values::text::decode(bytes);
@@ -51,6 +65,11 @@ pub(crate) enum Skipped {
     Binary(usize),
     #[error("line {0} has Base64 outside of a section; copy the file again")]
     Base64(usize),
+    /// Such as the error page of a failed download. Only a file of revocation lists is refused for it.
+    #[error(
+        "line {0} has text in place of a revocation list; download the list again, or begin the line with #"
+    )]
+    Text(usize),
 }
 
 /// A part of a trust store that ZooKeeper ignores too, although it was meant to count.
@@ -64,7 +83,7 @@ pub(crate) enum Ignored {
     Damage(Skipped),
 }
 
-/// Returns the damage between and after the sections. Text there is a comment.
+/// Returns the damage between and after the sections.
 pub(crate) fn skipped(bytes: &[u8]) -> Vec<Skipped> {
     let is_base64 = |word: &str| {
         word.len() >= 60
@@ -76,16 +95,27 @@ pub(crate) fn skipped(bytes: &[u8]) -> Vec<Skipped> {
     let (mut found, mut line, mut parts) = (Vec::new(), 1, text.split(BEGIN));
     let mut outside = parts.next().unwrap_or_default();
     loop {
+        let (section, mut is_described) = (parts.next(), false);
         for (number, text) in (line..).zip(outside.split('\n')) {
+            let words = text.trim_start_matches(|c: char| !c.is_ascii_graphic() || c == '-');
+            // A second description shows that the section of the first is missing.
+            let begins =
+                !is_described && section.is_some() && DESCRIPTIONS.iter().any(|it| words.starts_with(it));
+            is_described |= begins;
+            let describes = begins
+                || is_described
+                    && (text.starts_with([' ', '\t']) || HEADINGS.iter().any(|it| words.starts_with(it)));
             // Some Windows programs end a file with Ctrl-Z.
             if text.contains(|c: char| c.is_ascii_control() && !c.is_whitespace() && c != '\x1a') {
                 found.push(Skipped::Binary(number));
             } else if text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c)).any(is_base64) {
                 found.push(Skipped::Base64(number));
+            } else if !describes && !words.is_empty() && !REMARKS.iter().any(|it| words.starts_with(it)) {
+                found.push(Skipped::Text(number));
             }
         }
         line += outside.matches('\n').count();
-        let Some(section) = parts.next() else { break };
+        let Some(section) = section else { break };
         outside = after_end(section).unwrap_or_else(|| {
             found.push(Skipped::Truncated(line));
             ""
@@ -116,7 +146,8 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
             tag => contents.keys.extend(key(tag, der, password).transpose()?),
         }
     }
-    contents.ignored.extend(skipped(bytes).first().copied().map(Ignored::Damage));
+    let damage = skipped(bytes).into_iter().find(|it| !matches!(it, Skipped::Text(_)));
+    contents.ignored.extend(damage.map(Ignored::Damage));
     contents.trusted = contents.certificates.clone();
     Ok(contents)
 }

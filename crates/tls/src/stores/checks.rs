@@ -25,14 +25,6 @@ const MAX_ANSWERS: usize = 1_000;
 static WIDEST_HELLO: LazyLock<Option<ClientHello>> =
     LazyLock::new(|| ClientHello::of(Arc::new(cryptography()), rustls::ALL_VERSIONS).ok());
 
-/// A revocation list that earlier stores had.
-#[derive(Debug, PartialEq, Eq)]
-pub struct MissingList {
-    pub message: String,
-    /// Whether damage to a file, rather than an operator, may have removed it.
-    pub may_be_damage: bool,
-}
-
 impl Stores {
     /// Returns the reason why these stores, in the role `side`, would refuse a chain now. It calls the certificate "it".
     /// Host names are not checked.
@@ -83,21 +75,20 @@ impl Stores {
         ))
     }
 
-    /// Describes a revocation list of the `old` stores that these lack.
-    pub fn missing_revocations(&self, old: &Stores) -> Option<MissingList> {
-        let (authority, is_replaced) =
-            self.trust.as_ref()?.revoked.lacks_list_of(&old.trust.as_ref()?.revoked)?;
+    /// Returns the cause and the remedy if these stores lack revocations of the `old` ones. An operator can drop all lists by removing both
+    /// the setting and the file.
+    pub fn missing_revocations(&self, old: &Stores) -> Option<String> {
+        let loss = self.trust.as_ref()?.revoked.loss_since(&old.trust.as_ref()?.revoked)?;
         let Some(file) = &self.settings.revoked else {
             let file = old.settings.revoked.as_ref().filter(|file| file.exists())?.display();
-            let message =
-                format!("no setting names {file} any more; restore the setting, or delete that file too");
-            return Some(MissingList { message, may_be_damage: true });
+            return Some(format!(
+                "no setting names {file} any more; restore the setting, or delete that file too"
+            ));
         };
-        let message = format!(
-            "{} no longer has a valid list of {authority}; unless that is intended, copy the file again",
+        Some(format!(
+            "{} {loss}; copy the current list again. Only a restart, against the advice of upgrade-check, drops a list",
             file.display()
-        );
-        Some(MissingList { message, may_be_damage: is_replaced })
+        ))
     }
 
     pub fn revokes(&self, chain: Chain<'_>) -> bool {

@@ -1,8 +1,10 @@
 //! Revocation lists of other tools, and damaged ones.
 
+use std::time::Duration;
+
 use ostler_tls::rustls::pki_types::CertificateDer;
 use ostler_tls::rustls::pki_types::pem::PemObject;
-use ostler_tls::{Side, Stores, TlsError, TlsSettings};
+use ostler_tls::{Authority, Reloader, Side, Stores, TlsError, TlsSettings};
 
 use crate::common::{TestAuthority, connect, settings, store};
 
@@ -71,7 +73,7 @@ fn a_list_that_may_not_apply_is_reported() {
         ("root+root-none", "v2", "its revocation list is not used"),
         ("root", "v2+of-p521", "list 2, of CN=Large,O=Example, is signed by no trusted authority"),
         ("root", "of-p521+p521", "no trusted authority"),
-        ("rotated", "v1", "no trusted authority"),
+        ("rotated", "v2", "no trusted authority"),
         ("root", "of-middle", "intermediate authority"),
         ("root", "of-middle+middle", ""),
         ("root", "sha1", "cannot be checked"),
@@ -88,22 +90,62 @@ fn a_list_that_may_not_apply_is_reported() {
 #[test]
 fn the_loss_of_a_list_is_noticed() {
     let dir = TestAuthority::new();
-    for (before, after, may_be_damage) in [
-        (["root", "v2"], ["root", "sha512"], None),
-        (["root", "v2"], ["rotated", "v2"], None),
-        (["root+rsa", "v2+of-rsa"], ["root+rsa", "of-rsa"], Some(false)),
-        (["root", "v2+of-middle+middle"], ["root", "v2"], Some(false)),
-        (["root", "v2+of-middle"], ["root", "v2"], Some(false)),
-        (["root", "v2"], ["root", "rotated-none"], Some(true)),
+    for (before, after, is_lost) in [
+        (["root", "v2"], ["root", "sha512"], false),
+        (["root", "v2"], ["rotated", "v2"], false),
+        (["root+rotated", "rotated-none"], ["root+rotated", "v2"], false),
+        (["root+rsa", "v2+of-rsa"], ["root+rsa", "rsa-none"], true),
+        (["root", "v2+of-middle+middle"], ["root", "v2"], true),
+        (["root", "v2+of-middle"], ["root", "v2"], true),
+        (["root+rsa", "of-middle+middle+of-rsa"], ["rsa", "of-rsa"], false),
+        (["root", "v2"], ["root", "rotated-none"], true),
     ] {
         let [old, new] = [before, after]
             .map(|[trust, lists]| load(&dir, text(trust).as_bytes(), text(lists).as_bytes()).unwrap());
-        assert_eq!(
-            new.missing_revocations(&old).map(|it| it.may_be_damage),
-            may_be_damage,
-            "{before:?} {after:?}"
-        );
+        assert_eq!(new.missing_revocations(&old).is_some(), is_lost, "{before:?} {after:?}");
     }
+}
+
+#[test]
+fn a_reload_does_not_go_back_to_an_older_list() {
+    let (dir, day) = (TestAuthority::new(), Duration::from_secs(86_400));
+    let authority = Authority::new("Test", day).unwrap();
+    let lost = [dir.write("lost", authority.client("lost", day).unwrap().pem().reveal())];
+    let [older, newer] = [&[][..], &lost].map(|stores| authority.revoke(stores, None).unwrap());
+    let settings = TlsSettings {
+        trust_store: Some(dir.write("trust", &authority.trust_pem())),
+        revoked: Some(dir.write("lists", &older).path),
+        ..TlsSettings::default()
+    };
+    let (_, mut reloader) = Reloader::client(settings).unwrap();
+    let mut reload = |list: &str| {
+        dir.write("lists", list);
+        reloader.check();
+        reloader.check().unwrap().map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(reload(&newer), Ok(()));
+    assert!(reload(&older).unwrap_err().contains("has an older list of CN=Test"));
+    assert_eq!(reload(&(older.clone() + &newer)), Ok(()));
+}
+
+#[test]
+fn a_list_of_another_key_applies_by_name_unless_the_own_key_has_one() {
+    let dir = TestAuthority::new();
+    for (trust, lists, expected) in
+        [("root+rotated", "v2", true), ("rotated", "v2", true), ("root+rotated", "v2+rotated-none", false)]
+    {
+        let stores = load(&dir, text(trust).as_bytes(), text(lists).as_bytes()).unwrap();
+        assert_eq!(is_revoked(&stores, "rotated-2"), expected, "{trust} {lists}");
+    }
+}
+
+#[test]
+fn the_descriptions_of_openssl_are_no_damage() {
+    let described = "Certificate Revocation List (CRL):\n        Version 2 (0x1)\nRevoked Certificates:\n"
+        .to_owned()
+        + &text("v2");
+    let stores = load(&TestAuthority::new(), text("root").as_bytes(), described.as_bytes()).unwrap();
+    assert!(is_revoked(&stores, "root-2"));
 }
 
 #[test]
@@ -112,7 +154,7 @@ fn the_loss_of_the_setting_is_noticed_while_the_file_exists() {
     let old = load(&dir, text("root").as_bytes(), text("v2").as_bytes()).unwrap();
     let settings = TlsSettings { trust_store: Some(store("lists/root.pem")), ..TlsSettings::default() };
     let new = Stores::read(&settings, true).unwrap();
-    assert_eq!(new.missing_revocations(&old).map(|it| it.may_be_damage), Some(true));
+    assert!(new.missing_revocations(&old).unwrap().contains("restore the setting"));
     std::fs::remove_file(dir.write("lists", "").path).unwrap();
     assert_eq!(new.missing_revocations(&old), None);
 }
@@ -140,7 +182,8 @@ fn a_file_that_would_apply_in_part_is_refused_with_the_position() {
     let (dir, first) = (TestAuthority::new(), text("rsa-none").into_bytes());
     let next_line = format!("line {} ", first.split(|&byte| byte == b'\n').count());
     let (second, mut forged, mut unreadable) = (text("v2").into_bytes(), der("v2"), der("v1"));
-    *forged.last_mut().unwrap() ^= 1;
+    let mut forged_v1 = der("v1");
+    [&mut forged, &mut forged_v1].into_iter().for_each(|list| *list.last_mut().unwrap() ^= 1);
     // The last time in the list is that of an entry.
     let time = unreadable.windows(15).rposition(|it| it[..2] == [0x17, 13] && it[14] == b'Z').unwrap();
     unreadable[time + 4] = b'x';
@@ -153,6 +196,14 @@ fn a_file_that_would_apply_in_part_is_refused_with_the_position() {
         ([der("rsa-none"), second.clone()].concat(), "list 1 is followed by other data"),
         ([&first, text("v2").replace("X509 CRL", "PKCS7").as_bytes()].concat(), "section 2 is neither"),
         (forged, "has an invalid signature"),
+        (forged_v1, "has an invalid signature"),
+        ([&first[..], b"<html>\n<h1>Bad Gateway</h1>\n"].concat(), &next_line),
+        (
+            [&b"Certificate Revocation List (CRL):\n".repeat(2)[..], &first].concat(),
+            "line 2 has text in place",
+        ),
+        ([&b"404 page not found"[..], &first].concat(), "line 1 has text in place of a revocation list"),
+        ([&first[..], b"Certificate Revocation List (CRL):\n  Version 2\n"].concat(), &next_line),
         (unreadable, "list 1 "),
     ] {
         let error = load(&dir, text("root+rsa").as_bytes(), &file).unwrap_err().to_string();

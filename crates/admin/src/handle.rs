@@ -324,6 +324,7 @@ impl ServerHandle {
     pub(crate) fn settings(&self) -> impl Iterator<Item = (&'static str, String)> {
         ostler_config::shown(&self.config).into_iter().filter_map(|(name, value)| match value {
             Value::Null => None,
+            _ if name == ostler_config::ADMINS => Some((name, "(hidden)".to_owned())),
             Value::String(text) => Some((name, text)),
             other => Some((name, other.to_string())),
         })

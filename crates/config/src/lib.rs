@@ -40,7 +40,7 @@ pub use model::{
     AUDIT_FILE_LEAST, AdminConfig, AdminTls, AuditConfig, AuditFormat, AuthConfig, BackupConfig,
     ChangeHistoryConfig, CleanerConfig, ClientTls, ConnectionThrottle, DataConfig, DigestAlgorithm,
     DigestAuth, ElectionTiming, EnsembleConfig, ExpiryConfig, HiddenPassword, ListenConfig, Loaded,
-    MemoryLimit, MetricsConfig, NameCheck, NameChecks, PlacementConfig, PrometheusEndpoint, QuorumLogins,
+    MemoryLimit, MetricsConfig, NameChecks, PlacementConfig, PrometheusEndpoint, QuorumLogins,
     QuorumSecurity, RecordsConfig, RequestLimits, SaslConfig, ServerConfig, SessionConfig, SessionTimeouts,
     SuperDigest, TreeRules,
 };
@@ -50,6 +50,7 @@ pub use ostler_types::member::is_everywhere;
 pub use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
 pub use overrides::{ConfigFile, Overrides};
 pub use problem::{ConfigError, Note, Problem};
+pub use reader::ADMINS;
 pub use reader::ReadFile;
 pub use summary::settings as shown;
 pub use table::{Class, Setting, find, sections};
@@ -76,7 +77,7 @@ impl Loaded {
 }
 
 /// Returns the settings of a server started without a file: local clients only, data in `./ostler-data`, hourly purges,
-/// no connection limit, all four-letter words enabled.
+/// no connection limit. All four-letter words are enabled, or only the public ones if other machines can connect.
 pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> {
     let built_in = [
         ("dataDir", "./ostler-data"),
@@ -91,6 +92,14 @@ pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> 
     ];
     let given = built_in.map(|(key, value)| RawSetting::new(Origin::BuiltIn, key, value));
     let mut loaded = load("built-in settings", None, given.into(), Vec::new(), overrides, &read_bytes)?;
+    let ListenConfig { client, secure, .. } = &loaded.config.listen;
+    let is_remote =
+        client.iter().chain(secure).any(|address| !address.host.as_deref().is_some_and(model::is_loopback));
+    let is_listed =
+        overrides.jvm_flags.properties.iter().any(|(key, _)| table::bare(key) == "4lw.commands.whitelist");
+    if is_remote && !is_listed {
+        loaded.config.words = Word::ALL.iter().copied().filter(|word| word.is_public()).collect();
+    }
     loaded.config.auth.owner_is_super = true;
     loaded.config.admin.iter_mut().for_each(|admin| admin.or_any_port = true);
     Ok(loaded)

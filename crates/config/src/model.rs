@@ -22,7 +22,7 @@ pub use ensemble::EnsembleConfig;
 use ostler_platform::address::ListenAddress;
 use ostler_types::Acl;
 pub use ostler_values::digest::DigestAlgorithm;
-pub use quorum::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
+pub use quorum::{NameChecks, QuorumLogins, QuorumSecurity};
 pub use sasl::{HiddenPassword, SaslConfig};
 pub use tls::ClientTls;
 
@@ -256,8 +256,8 @@ pub struct ChangeHistoryConfig {
     pub bytes: Option<usize>,
     /// `ostler.changeHistoryHours`.
     pub age: Duration,
-    /// `ostler.changeHistoryPublicAuthors`: whether every client sees the identities of authors. `None` selects the cluster's default.
-    pub has_public_authors: Option<bool>,
+    /// `ostler.changeHistoryPublicAuthors`: whether every client sees the identities of authors.
+    pub has_public_authors: bool,
 }
 
 /// Session expiry settings. Only the leader's values apply.

@@ -29,6 +29,9 @@ pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 /// Longest duration of a setting that has no range of its own. It can be added to any clock reading.
 const MAX_DURATION: Duration = Duration::from_hours(24 * i32::MAX as u64);
 
+/// The setting that may have the addresses of clients.
+pub const ADMINS: &str = "ostler.admins";
+
 /// The source of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
@@ -148,9 +151,14 @@ impl<'a> Reader<'a> {
 
     /// Looks `given` up in the table and stores it.
     fn add(&mut self, mut given: RawSetting) {
-        let Some(setting) = table::find(&given.key) else {
-            return self.add_unknown(given);
-        };
+        let setting = table::find(&given.key);
+        if setting.is_none_or(|row| row.prefix().is_some() && matches!(row.class, Class::NoEffect(_)))
+            && let Some(near) = table::suggest(&given.key).filter(|near| table::is_restriction(near))
+        {
+            let text = format!("{}: unknown setting; did you mean {near}?", printable(&given.key));
+            return self.problem_at(given.origin, text);
+        }
+        let Some(setting) = setting else { return self.add_unknown(given) };
         let name = if setting.prefix().is_some() { table::bare(&given.key) } else { setting.name };
         let name = name.to_owned();
         // As in ZooKeeper, the file overrides a property.
@@ -158,16 +166,19 @@ impl<'a> Reader<'a> {
             && let Some(other) = self.given.get(&name)
             && !matches!(other.origin, Origin::Property | Origin::BuiltIn)
         {
-            let is_about_access = ["ssl", "auth", "acl", "jaas", "4lw"]
-                .iter()
-                .any(|word| name.to_ascii_lowercase().contains(word));
-            if is_about_access && other.value != given.value {
-                self.note_at(other.origin, format!("{name} overrides the value of its -D option"));
+            let is_about_access =
+                ["ssl", "auth", "jaas", "4lw"].iter().any(|word| name.to_ascii_lowercase().contains(word));
+            let (origin, text) = (other.origin, format!("{name} overrides the value of its -D option"));
+            if origin != Origin::CommandLine && table::loses_restriction(&name, &given.value, &other.value) {
+                self.problem_at(origin, format!("{text}; remove one of them"));
+            } else if is_about_access && other.value != given.value {
+                self.note_at(origin, text);
             }
             return;
         }
-        // Invalid admin server settings never prevent startup.
-        let is_critical = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
+        // Clients do not depend on the admin server.
+        let is_critical = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.")
+            || table::is_restriction(&name);
         let counts = (given.origin.line().is_some() || given.origin == Origin::Property) && is_critical;
         while let Some(mistake) = common_mistakes::find(&given.value).filter(|_| counts) {
             let behind = stray_data_hint(&name, &given.value);
@@ -341,7 +352,9 @@ impl<'a> Reader<'a> {
     pub fn shown(&self) -> String {
         let mut all: Vec<&RawSetting> = self.given.values().chain(&self.unknown).collect();
         all.sort_by_key(|given| given.origin);
-        let line = |given: &&RawSetting| match is_secret(&given.key) || table::find(&given.key).is_none() {
+        let line = |given: &&RawSetting| match is_secret(&given.key)
+            || table::find(&given.key).is_none_or(|row| row.name == ADMINS)
+        {
             true => format!("{}=(hidden)\n", given.key),
             false => format!("{}={}\n", given.key, without_hashes(&given.value)),
         };
@@ -362,9 +375,13 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Reads a boolean as ZooKeeper reads a system property: any value but `true`, ignoring case, is false.
+    /// Reads a boolean as ZooKeeper reads a system property: any value but `true`, ignoring case, is false. A restriction
+    /// is not turned off by a value that may mean the opposite.
     pub(crate) fn system_switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
+        if table::is_restriction(name) && !["no", "off", "0"].contains(&&*value.to_ascii_lowercase()) {
+            return self.switch(name);
+        }
         boolean::parse(&value).unwrap_or_else(|_| {
             self.note_treated_as(name, &value, "false", "only true enables it");
             false
@@ -603,14 +620,15 @@ mod tests {
         let given = |line, key: &str, value: &str| RawSetting::new(Origin::Line(line), key, value);
         let all = vec![
             given(3, "ssl.keyStore.password", "hunter2"),
-            given(2, "ostler.admins", "ip:::1, digest:ann:D/InIHSb7yEE=,sasl:bob"),
+            given(2, "ostler.rootOwners", "ip:::1, digest:ann:D/InIHSb7yEE=,sasl:bob"),
+            given(5, "ostler.admins", "ip:::1"),
             given(4, "my.credentials", "hunter2"),
             given(1, "dataDir", "/d"),
         ];
         assert_eq!(
             Reader::new("zoo.cfg", all, Vec::new()).shown(),
-            "dataDir=/d\nostler.admins=ip:::1,digest:ann:x,sasl:bob\nssl.keyStore.password=(hidden)\n\
-             my.credentials=(hidden)\n"
+            "dataDir=/d\nostler.rootOwners=ip:::1,digest:ann:x,sasl:bob\nssl.keyStore.password=(hidden)\n\
+             my.credentials=(hidden)\nostler.admins=(hidden)\n"
         );
     }
 

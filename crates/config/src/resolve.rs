@@ -240,6 +240,12 @@ fn listen(
     let host = client.as_ref().and_then(|client| client.host.clone());
     let linearizable = linearizable_port.map(|port| ListenAddress { host, port: port as u16 });
     let port_of = |address: &Option<ListenAddress>| address.as_ref().map(|address| address.port);
+    // Two random ports are for tests.
+    if port_of(&client) == Some(0) && port_of(&secure).is_some_and(|port| port != 0) {
+        let text = "clientPort=0 would accept plaintext clients on a random port, although ZooKeeper up to 3.8 opens none; remove clientPort to \
+                    accept only TLS, or give it a number";
+        reader.problem("clientPort", text.to_owned());
+    }
     let client_port = port_of(&client).filter(|&port| port != 0);
     for (name, port) in
         [("linearizableClientPort", port_of(&linearizable)), ("secureClientPort", port_of(&secure))]
@@ -539,8 +545,7 @@ fn change_history(reader: &mut Reader) -> ChangeHistoryConfig {
         bytes.map(|bytes| bytes as usize)
     });
     let hours = reader.number("ostler.changeHistoryHours", 1..=8_760);
-    let name = "ostler.changeHistoryPublicAuthors";
-    let has_public_authors = reader.text(name).map(|_| reader.system_switch(name));
+    let has_public_authors = reader.system_switch("ostler.changeHistoryPublicAuthors");
     ChangeHistoryConfig { bytes, age: Duration::from_secs(3_600 * hours as u64), has_public_authors }
 }
 

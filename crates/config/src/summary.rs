@@ -322,12 +322,7 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
         from_any_address,
     } = quorum;
     let ids: Vec<_> = from_any_address.iter().map(ToString::to_string).collect();
-    let NameChecks { connecting, accepting, looks_up, fips_mode } = names;
-    let check = |check: &NameCheck| match check {
-        NameCheck::Required => json!(true),
-        NameCheck::Told => Value::Null,
-        NameCheck::Off => json!(false),
-    };
+    let NameChecks { connecting, accepting, looks_up } = names;
     let mut all = store_settings(tls.as_ref().unwrap_or(&TlsSettings::default()), NAMES);
     all.extend([
         ("quorum.secretFile", json!(secret_file)),
@@ -345,10 +340,9 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
         ),
         ("sslQuorum", json!(has_tls)),
         ("portUnification", json!(is_unified)),
-        ("ssl.quorum.hostnameVerification", check(connecting)),
-        ("ssl.quorum.clientHostnameVerification", check(accepting)),
+        ("ssl.quorum.hostnameVerification", json!(connecting)),
+        ("ssl.quorum.clientHostnameVerification", json!(accepting)),
         ("ssl.quorum.allowReverseDnsLookup", json!(looks_up)),
-        ("fips-mode", json!(fips_mode)),
     ]);
     all
 }

@@ -138,6 +138,35 @@ impl Word {
         }
     }
 
+    /// Whether any peer may use the word, because it changes nothing, and shows no client's address and no name of a znode.
+    ///
+    /// This is the one table of what is public. It also decides for the HTTP command of each word, and [`Word::Mntr`] decides for the
+    /// top-level znodes in metrics. A word that the operator has listed is public anyway.
+    pub const fn is_public(self) -> bool {
+        match self {
+            Word::Conf
+            | Word::Dirs
+            | Word::Envi
+            | Word::Gtmk
+            | Word::Hash
+            | Word::Isro
+            | Word::Ruok
+            | Word::Srvr
+            | Word::Wchs => true,
+            Word::Cons
+            | Word::Crst
+            | Word::Dump
+            | Word::Mntr
+            | Word::Path
+            | Word::Srst
+            | Word::Stat
+            | Word::Stmk
+            | Word::Wcha
+            | Word::Wchc
+            | Word::Wchp => false,
+        }
+    }
+
     /// Whether the reply is ZooKeeper's "not currently serving" message while the server is not serving. The other
     /// words do not depend on the tree (`isro` then replies `null`).
     pub fn needs_serving(self) -> bool {

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use ostler_config::NameCheck;
 use ostler_tls::{Side, host_names, is_for_host, may_be_server};
 use ostler_types::ServerId;
 use tokio::time::timeout;
@@ -11,7 +10,7 @@ use tokio::time::timeout;
 use crate::hello::{Refusal, RefusalCode};
 use crate::membership::PeerAddress;
 use crate::resolver::{Resolved, Resolver};
-use crate::shared::{Shared, Subject};
+use crate::shared::Shared;
 use crate::socket::Stream;
 use crate::tls::TlsHandshaker;
 
@@ -51,11 +50,11 @@ pub async fn check(
         );
         return Err(Refusal { code: RefusalCode::Tls, reason });
     }
-    let check = shared.settings.name_default.apply(match encrypted.side {
+    let verifies = match encrypted.side {
         Side::Server => tls.names.accepting,
         Side::Client => tls.names.connecting,
-    });
-    if check == NameCheck::Off {
+    };
+    if !verifies {
         return Ok(());
     }
     let homes = shared.membership.homes(server_id);
@@ -64,22 +63,12 @@ pub async fn check(
         return Ok(());
     }
     let names = host_names(certificate);
-    let reason = mismatch(server_id, &names, &homes);
-    if check == NameCheck::Told && !shared.should_log(Subject::Certificate(server_id), &reason) {
-        return Ok(());
-    }
     let is_same = timeout(LOOKUP_TIMEOUT, is_same_host(&shared.resolver, &names, &homes, address.ip()));
     if tls.names.looks_up && is_same.await == Ok(true) {
         return Ok(());
     }
-    if check == NameCheck::Told {
-        tracing::warn!(
-            server = server_id.get(),
-            "{reason}. With ssl.quorum.hostnameVerification=true it would be refused"
-        );
-        return Ok(());
-    }
-    let reason = format!("{reason}, or set ssl.quorum.hostnameVerification=false");
+    let reason =
+        format!("{}, or set ssl.quorum.hostnameVerification=false", mismatch(server_id, &names, &homes));
     Err(Refusal { code: RefusalCode::Tls, reason })
 }
 

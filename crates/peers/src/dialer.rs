@@ -195,7 +195,6 @@ impl Dialer {
         if !self.found(&connection) {
             return Attempt::Failed;
         }
-        self.shared.learn_name_default(&connection.hello, is_trusted);
         let uninitialized = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
         if uninitialized || connection.hello.from.cluster_id.is_none() {
             self.log_success(connection.route);

@@ -155,7 +155,6 @@ async fn serve(
         return;
     }
     let server_id = hello.from.server_id;
-    shared.learn_name_default(&hello, is_trusted);
     let peer_is_initialized = hello.from.cluster_id.is_some();
     if let Some(origin) = offer.filter(|_| route == Route::Dialed) {
         shared.offers.put(server_id, Offer { stream, origin });

@@ -34,7 +34,6 @@ mod listeners;
 mod located;
 mod loopback;
 mod membership;
-mod name_default;
 mod offering;
 mod offers;
 mod origin;
@@ -70,7 +69,6 @@ pub use incoming::STRANGERS;
 pub use links::{Delivery, Sent};
 pub use listeners::BACKLOG;
 pub use membership::{KnownServers, PeerAddress, PeerTarget};
-pub use name_default::NameDefault;
 pub use ostler_node::PeerStatus;
 /// The name of [`PeerStatus`] in release 0.2.0.
 #[doc(hidden)]

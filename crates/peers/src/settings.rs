@@ -25,8 +25,6 @@ pub struct PeerSettings {
     pub secrets: Secrets,
     /// TLS configuration for connections between servers. Default: none.
     pub tls: Option<Arc<PeerTls>>,
-    /// Applies unless the configuration decides on host name verification. Default: off.
-    pub name_default: Arc<crate::NameDefault>,
 }
 
 impl Default for PeerSettings {
@@ -38,7 +36,6 @@ impl Default for PeerSettings {
             snapshot_bytes_per_second: NonZeroU64::new(100 << 20),
             secrets: Secrets::default(),
             tls: None,
-            name_default: Arc::default(),
         }
     }
 }

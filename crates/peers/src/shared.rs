@@ -46,8 +46,6 @@ pub(crate) enum Subject {
     From(ServerId),
     /// A snapshot from a server.
     Snapshot(ServerId),
-    /// The certificate of a server.
-    Certificate(ServerId),
     /// Connections offered to a server.
     Offer(ServerId),
     /// The local listener.
@@ -164,21 +162,12 @@ impl Shared {
 
     /// Our Hello to a server.
     pub fn hello(&self, to_server_id: ServerId, purpose: Purpose) -> Hello {
-        let mut from = self.myself.borrow().clone();
-        self.settings.name_default.announce(&mut from);
         Hello {
-            from,
+            from: self.myself.borrow().clone(),
             versions: self.settings.versions,
             to_server_id,
             purpose,
             software: concat!("ostler ", env!("CARGO_PKG_VERSION")).to_owned(),
-        }
-    }
-
-    pub(crate) fn learn_name_default(&self, hello: &Hello, is_trusted: bool) {
-        if is_trusted {
-            let is_member = self.myself.borrow().cluster_id.is_some();
-            self.settings.name_default.learn(&hello.from, is_member, self.settings.tls.as_deref());
         }
     }
 

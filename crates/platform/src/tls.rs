@@ -1,5 +1,6 @@
 //! The key and trust stores of a running server (docs/reference/security.md, "Reloading").
 
+mod hosts;
 mod keys;
 mod presented;
 #[cfg(test)]
@@ -14,7 +15,8 @@ use std::time::{Duration, SystemTime};
 use ostler_tls::{Loaded, Stores, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
-pub use self::keys::{KeySet, Keys, damaged_revocations};
+pub use self::hosts::fits_hosts;
+pub use self::keys::{KeySet, Keys};
 pub use self::presented::{Assessment, PeerCertificate};
 
 /// Interval between checks of the files.

@@ -111,6 +111,7 @@ impl Recorder {
         }
         let auth = (!state.settings().skip_acl).then_some(viewer.identities);
         let scan = Scan {
+            state,
             query,
             auth,
             authors: &self.authors,
@@ -140,6 +141,7 @@ impl Recorder {
 
 /// A page in progress.
 struct Scan<'s> {
+    state: &'s State,
     query: &'s ChangeQuery,
     /// `None` with skipACL.
     auth: Option<&'s [AuthId]>,
@@ -220,18 +222,18 @@ impl<'s> Scan<'s> {
     }
 
     /// The only check of ACLs in the history. The client must be allowed to read the znode, and to list every ancestor whose child
-    /// the query does not name. It then learns no name that a walk from the query's path would not have shown at that time.
+    /// the query does not name, both at that time and now. It then learns no name that a walk from the query's path would hide.
     /// Only an administrator passes ancestors that were not recorded.
     fn may_see(&mut self, change: LoggedChange<'s>) -> bool {
         if !self.may_read(change.acl) {
             return false;
         }
-        if change.ancestors.is_empty() {
-            return true;
-        }
-        self.work += change.ancestors.len() + change.path.len() / 256;
         let depth = |path: &str| path.trim_end_matches('/').matches('/').count();
         let unnamed = depth(change.path) - depth(&self.query.path);
+        self.work += change.ancestors.len() + unnamed + change.path.len() / 256;
+        if self.auth.is_some_and(|auth| !self.state.may_reach(&self.query.path, change.path, auth)) {
+            return false;
+        }
         let mut listed = change.ancestors.iter().take_while(|ancestor| ancestor.distance <= unnamed);
         listed.all(|RestrictedAncestor { acl, .. }| match acl {
             Some(acl) => self.may_read(acl),

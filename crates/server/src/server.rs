@@ -312,8 +312,7 @@ impl Server {
         let worker_count = Sizes::new(&config).workers;
         let proxy_support =
             settings::proxy_support(identity, peers.as_ref().map(|(peers, _)| peers.secrets()));
-        let shared =
-            Shared::new(&config, (state, identity), core.clone(), worker_count, access, proxy_support);
+        let shared = Shared::new(&config, state, core.clone(), worker_count, access, proxy_support);
         let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.resources.clone());
         if let Some((peers, roster)) = &peers {
             roster.set_state(shared.state.clone());
@@ -350,7 +349,7 @@ impl Server {
         }
         let tls = handshakes.as_ref().map(|handshakes| handshakes.stats()).unwrap_or_default();
         let snapshots_sent = links.as_ref().map(|peers| peers.snapshots_sent()).unwrap_or_default();
-        let policy = Policy::new(&config, &ports.clients.ports()?, identity)?;
+        let policy = Policy::new(&config, &ports.clients.ports()?)?;
         let reporting = Reporting::new(
             config,
             &shared,

@@ -43,6 +43,16 @@ impl State {
         View { tree: &self.tree, pin: None, zxid: self.position.zxid, skips_acl: self.settings.skip_acl }
     }
 
+    /// Whether `auth` may read all znodes that exist on the way from `top` to `path`, which is at or below it. A walk from `top` would
+    /// then show the name, if it existed.
+    pub fn may_reach(&self, top: &str, path: &str, auth: &[AuthId]) -> bool {
+        let (view, znodes) = (self.view(), &self.tree.znodes);
+        let mut names = path[top.len()..].split('/').filter(|name| !name.is_empty());
+        let mut way =
+            std::iter::successors(znodes.lookup(top), |&parent| znodes.child(parent, names.next()?));
+        way.all(|znode| view.allows(ZnodeKey(znode), Perms::READ, auth))
+    }
+
     /// The znodes as they were when the pin was made. `None` if it was revoked, or if a snapshot has replaced the state.
     pub fn view_at(&self, pin: &Pin) -> Option<View<'_>> {
         let (number, zxid, skips_acl) = (pin.0.number, pin.0.zxid, pin.0.skips_acl);

@@ -3,6 +3,7 @@
 mod expand;
 mod words;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -21,6 +22,17 @@ pub const KRB5_CONF: &str = "java.security.krb5.conf";
 /// Takes the place of a file's name in messages.
 pub const SOURCE: &str = "-D or JVMFLAGS";
 
+const SERVER_VARIABLE: &str = "OSTLER_SERVER_JVMFLAGS";
+/// The variables with options for a server, each with whether quotes count in it. Later ones win.
+const SERVER_VARIABLES: [(&str, bool); 6] = [
+    ("JAVA_TOOL_OPTIONS", true),
+    ("JDK_JAVA_OPTIONS", true),
+    (SERVER_VARIABLE, false),
+    ("SERVER_JVMFLAGS", false),
+    ("JVMFLAGS", false),
+    ("_JAVA_OPTIONS", true),
+];
+
 const JOINED: &str = "an option continues with a password; put a space before each -D";
 const NO_OPTION: &str =
     "a word does not begin with -, so Java would not start; quotes count only in JAVA_TOOL_OPTIONS";
@@ -38,6 +50,8 @@ pub struct JvmFlags {
     keys: Vec<String>,
     /// The files of options that were read.
     pub files: Vec<PathBuf>,
+    /// The `-D` options in other variables of a server's environment, as the variable's name, the key and the value.
+    pub unread: Vec<(String, String, String)>,
     /// The text and the `defined` options.
     source: (String, Vec<String>),
 }
@@ -55,13 +69,40 @@ impl JvmFlags {
         JvmFlags::parse_with(&text.to_string_lossy(), defined, &crate::file::read_to_string)
     }
 
+    /// Like [`from_variable`](Self::from_variable), for the variables that ZooKeeper's server would get from the JVM and from its scripts.
+    pub fn of_server(environment: &BTreeMap<String, String>, defined: &[String]) -> JvmFlags {
+        let own = environment.get(SERVER_VARIABLE).map_or("", String::as_str);
+        // `zkServer.sh` has added the others to the server's own variable.
+        let text = |&(name, has_quotes): &(&str, bool)| {
+            let text =
+                environment.get(name).filter(|text| name == SERVER_VARIABLE || !own.contains(*text))?;
+            Some(if has_quotes { format!("{0} {text} {0}", words::MARK) } else { text.clone() })
+        };
+        let text = Vec::from_iter(SERVER_VARIABLES.iter().filter_map(text)).join(" ");
+        let is_unread =
+            |name: &str| !name.contains("CLIENT") && SERVER_VARIABLES.iter().all(|(read, _)| *read != name);
+        let unread = environment.iter().filter(|(name, _)| is_unread(name)).flat_map(|(name, text)| {
+            let options = text
+                .split_whitespace()
+                .filter_map(|word| word.trim_matches(['"', '\'']).strip_prefix("-D")?.split_once('='));
+            options.map(|(key, value)| (name.clone(), key.to_owned(), value.to_owned()))
+        });
+        JvmFlags {
+            unread: unread.collect(),
+            ..JvmFlags::parse_with(&text, defined, &crate::file::read_to_string)
+        }
+    }
+
     /// Returns the options that a new process would get now.
     pub fn read_again(&self) -> JvmFlags {
         if self.files.iter().any(|file| file.exists() && !file.is_file()) {
             // A pipe can be read only once.
             return self.clone();
         }
-        JvmFlags::parse_with(&self.source.0, &self.source.1, &crate::file::read_to_string)
+        JvmFlags {
+            unread: self.unread.clone(),
+            ..JvmFlags::parse_with(&self.source.0, &self.source.1, &crate::file::read_to_string)
+        }
     }
 
     fn parse_with(text: &str, defined: &[String], read: &dyn Fn(&Path) -> io::Result<String>) -> JvmFlags {
@@ -188,6 +229,23 @@ mod tests {
             [Some("2 3"), Some("x\\y=="), Some(""), None]
         );
         assert_eq!(flags.others, ["-Xmx1g", "-cp", "-XX:Key"]);
+    }
+
+    #[test]
+    fn a_server_reads_the_variables_of_the_jvm_and_of_the_scripts_once() {
+        let environment = [
+            ("JAVA_TOOL_OPTIONS", "'-Da=1 2' -Db=1"),
+            ("JVMFLAGS", "-Db=2"),
+            ("SERVER_JVMFLAGS", "-Xmx1g"),
+            ("OSTLER_SERVER_JVMFLAGS", "-Dc=3 -Xmx1g"),
+            ("CLIENT_JVMFLAGS", "-Dd=4"),
+            ("JAVA_OPTS", "-De=5"),
+        ];
+        let flags =
+            JvmFlags::of_server(&environment.map(|(name, text)| (name.into(), text.into())).into(), &[]);
+        assert_eq!(["a", "b", "c", "d"].map(|key| flags.get(key)), [Some("1 2"), Some("2"), Some("3"), None]);
+        assert_eq!(flags.others, ["-Xmx1g"]);
+        assert_eq!(flags.unread, [("JAVA_OPTS".into(), "e".into(), "5".into())]);
     }
 
     #[test]

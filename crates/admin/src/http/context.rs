@@ -76,6 +76,11 @@ impl Context {
         self.policy.check(need, caller, &self.credentials.settings())
     }
 
+    /// Whether anyone may learn the names of the top-level znodes. May block on the state lock.
+    pub(super) fn has_public_namespaces(&self) -> bool {
+        self.policy.lists(ostler_config::Word::Mntr) || self.server.metrics.has_open_root()
+    }
+
     pub(super) fn client_address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {
         forwarded::client_address(headers, client, self.server.config.auth.is_behind_proxy)
     }

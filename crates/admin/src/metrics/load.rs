@@ -69,10 +69,12 @@ impl Metrics {
     }
 
     /// Returns the rows for Prometheus. `mntr` omits them, because it has no labels.
-    pub(crate) fn load_table(&self) -> Vec<Metric> {
+    pub(crate) fn load_table(&self, has_namespaces: bool) -> Vec<Metric> {
         let (tenants, namespaces) = (self.load().by_tenant(), self.load().by_namespace());
         let mut rows = Vec::new();
-        for (index, loads) in [keyed(&tenants), keyed(&namespaces)].iter().enumerate() {
+        for (index, loads) in
+            std::iter::once(&tenants).chain(has_namespaces.then_some(&namespaces)).map(keyed).enumerate()
+        {
             rows.extend(COUNTERS.map(|(names, help, of)| {
                 let counters = loads.iter().map(|(key, load)| ((*key).to_owned(), of(load).into()));
                 Metric { name: names[index], help, value: Value::Counters(counters.collect()) }
@@ -140,7 +142,7 @@ mod tests {
             (0..997).map(|n| client(format!("/{n}"), 1)).chain(heavy).collect(),
             clock::now(),
         );
-        let text = String::from_utf8(prometheus::text(&metrics.load_table()).unwrap()).unwrap();
+        let text = String::from_utf8(prometheus::text(&metrics.load_table(true)).unwrap()).unwrap();
         let series: Vec<_> =
             text.lines().filter_map(|line| line.strip_prefix("ostler_namespace_writes_total{key=")).collect();
         assert_eq!(series.len(), Totals::MAX_NAMES + 1);
@@ -154,7 +156,7 @@ mod tests {
     fn every_metric_is_documented() {
         let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         let manual = std::fs::read_to_string(manual).unwrap();
-        for Metric { name, .. } in idle_metrics().load_table() {
+        for Metric { name, .. } in idle_metrics().load_table(true) {
             assert!(manual.contains(&format!("`{name}`")), "{name}");
         }
     }

@@ -85,6 +85,7 @@ pub struct Metrics {
     /// Traffic that has been collected from the frontends.
     pub(super) namespaces: Mutex<Namespaces>,
     quota_sums: Latest<QuotaSums>,
+    has_open_root: Latest<bool>,
     pub(super) outlook: Mutex<super::outlook::Outlook>,
     pub(crate) sampler: super::sampler::Sampler,
     pub(super) last_cause: Mutex<super::slowdown::LastCause>,
@@ -108,6 +109,7 @@ impl Metrics {
             startup_snapshot,
             namespaces,
             quota_sums,
+            has_open_root: Latest::default(),
             outlook: Mutex::default(),
             sampler: Default::default(),
             last_cause: Mutex::default(),
@@ -192,6 +194,11 @@ impl Metrics {
     /// collectd reads only the first 4 KiB of `mntr` and expects the metrics of ZooKeeper 3.4 there. Keys that contain
     /// a znode name come last, because some agents cannot parse them.
     pub fn table(&self) -> Vec<Metric> {
+        self.table_with(true)
+    }
+
+    /// Like [`table`](Self::table), with the rows that name top-level znodes only if it `has_namespaces`.
+    pub(crate) fn table_with(&self, has_namespaces: bool) -> Vec<Metric> {
         let state = self.sources.state.summary();
         let server = self.server_with(&state);
         let (sessions, ephemerals, data_bytes) =
@@ -271,9 +278,14 @@ impl Metrics {
         rows.extend(self.replication_latencies());
         rows.extend(self.service_rows());
         rows.extend(self.outlook_rows());
-        rows.extend(self.quotas());
-        rows.extend(self.namespaces());
+        // The traffic is collected in any case.
+        rows.extend(self.quotas().chain(self.namespaces()).filter(|_| has_namespaces));
         rows
+    }
+
+    /// Whether every client may list the top-level znodes.
+    pub(crate) fn has_open_root(&self) -> bool {
+        self.has_open_root.get(&self.sources.state, |reader| Some(reader.read()?.may_reach("/", "/", &[])))
     }
 
     /// Returns the sizes of the last, largest and smallest reply, or -1 before the first reply.

@@ -1,23 +1,18 @@
 //! Predicts whether two servers could link, from what each would present and require.
 
-use std::net::{IpAddr, ToSocketAddrs as _};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ostler_config::{NameCheck, QuorumSecurity, ServerConfig};
+use ostler_config::{QuorumSecurity, ServerConfig};
 use ostler_datadir::recovery::directories;
 use ostler_diagnosis::health::reason::Reason;
-use ostler_peers::{NameDefault, Secrets, SharedSecrets};
-use ostler_platform::tls::Audience;
+use ostler_peers::{Secrets, SharedSecrets};
+use ostler_platform::tls::{Audience, fits_hosts};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_tls::rustls::pki_types::CertificateDer;
-use ostler_tls::{ClientHello, Side, Stores, host_names, is_for_host, may_be_server};
+use ostler_tls::{ClientHello, Side, Stores, may_be_server};
 
 use crate::handle::ServerHandle;
 use crate::peer_query::Offer;
-
-/// Maximum number of a certificate's names that are resolved, as in a handshake.
-const MAX_NAMES: usize = 8;
 
 /// This server's side of a link, now or after a change.
 #[derive(Clone)]
@@ -72,13 +67,7 @@ impl Party {
     }
 
     fn new(config: &ServerConfig, stores: Option<Stores>, secrets: SharedSecrets) -> Party {
-        let mut security = config.quorum.clone();
-        if stores.is_some() {
-            let (default, names) = (NameDefault::load(&directories(&config.data).0), &mut security.names);
-            (names.accepting, names.connecting) =
-                (default.apply(names.accepting), default.apply(names.connecting));
-        }
-        Party { security, stores, secrets, optional_secrets: SharedSecrets::default() }
+        Party { security: config.quorum.clone(), stores, secrets, optional_secrets: SharedSecrets::default() }
     }
 
     pub(super) fn with_stores(&self, stores: &Stores) -> Party {
@@ -174,14 +163,7 @@ impl Party {
             (self.security.has_tls, Side::Client, names.connecting),
             (theirs.connects_with_tls && asks, Side::Server, names.accepting),
         ];
-        let has_name = || {
-            hosts.is_empty()
-                || hosts.iter().any(|host| is_for_host(certificate, host))
-                || names.looks_up
-                    && resolve(&host_names(certificate))
-                        .any(|named| resolve(hosts).any(|listed| listed == named))
-        };
-        roles.into_iter().filter(|role| role.0).find_map(|(_, side, check)| {
+        roles.into_iter().filter(|role| role.0).find_map(|(_, side, verifies_name)| {
             stores
                 .refusal(&chain, side)
                 .map(|refusal| Reason::new(refusal.cause, refusal.remedy))
@@ -190,7 +172,7 @@ impl Party {
                         .then(|| Reason::new("it is a client certificate", "issue another"))
                 })
                 .or_else(|| {
-                    (check == NameCheck::Required && !has_name()).then(|| {
+                    (verifies_name && !fits_hosts(certificate, hosts, names.looks_up)).then(|| {
                         Reason::new(
                             format!("it is not for {}", hosts.join(" or ")),
                             "issue one for that host",
@@ -204,13 +186,6 @@ impl Party {
 fn digests(secrets: &SharedSecrets, value: &[u8]) -> Vec<String> {
     let macs = secrets.authenticate(&[b"ostler comparison\0", value].concat());
     macs.iter().map(|mac| BASE64.encode(&mac[..12])).collect()
-}
-
-fn resolve(hosts: &[String]) -> impl Iterator<Item = IpAddr> {
-    let names = hosts.iter().filter(|host| !host.contains('*')).take(MAX_NAMES);
-    names
-        .flat_map(|host| (&**host, 0).to_socket_addrs().into_iter().flatten())
-        .map(|address| address.ip().to_canonical())
 }
 
 #[cfg(test)]
@@ -245,8 +220,7 @@ mod tests {
             )
             .unwrap();
             let text = format!(
-                "dataDir={at}\nclientPort=1\nssl.quorum.keyStore.location={at}/keys\nssl.quorum.trustStore.location={at}/trust\n\
-                 ssl.quorum.hostnameVerification=true\n{lines}"
+                "dataDir={at}\nclientPort=1\nssl.quorum.keyStore.location={at}/keys\nssl.quorum.trustStore.location={at}/trust\n{lines}"
             );
             let config =
                 ostler_config::parse("zoo.cfg", text.as_bytes(), &Default::default()).unwrap().config;

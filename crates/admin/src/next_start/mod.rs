@@ -18,7 +18,7 @@ use ostler_analysis::next_start::Report;
 use ostler_diagnosis::health::note::{Kind, Note};
 use ostler_diagnosis::health::reason::Reason;
 use ostler_engine::AuthSettings;
-use ostler_platform::tls::{Audience, KeySet, RELOAD_INTERVAL, damaged_revocations};
+use ostler_platform::tls::{Audience, KeySet, RELOAD_INTERVAL};
 use ostler_runtime::bootstrap::start_files::StartFiles;
 use ostler_runtime::messages::{FourLetterRequest, WorkerMessage};
 use ostler_tls::Stores;
@@ -162,9 +162,9 @@ fn problems(
         compare(audience, next, &|new, old| audience.regression(new, old, &peers::own_hosts(server)))
     };
     let readmission = || {
-        compare(Audience::Clients, clients, &damaged_revocations)
-            .or_else(|| compare(Audience::Servers, servers, &damaged_revocations))
-            .or_else(|| compare(Audience::Https, https, &damaged_revocations))
+        compare(Audience::Clients, clients, &Stores::missing_revocations)
+            .or_else(|| compare(Audience::Servers, servers, &Stores::missing_revocations))
+            .or_else(|| compare(Audience::Https, https, &Stores::missing_revocations))
     };
     let problem = |effect, cause: Option<Reason>| Some(note(Kind::NextStart, effect, &cause?));
     let conflict = round.conflict(|| regression(Audience::Servers, servers));

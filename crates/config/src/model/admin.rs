@@ -23,8 +23,8 @@ pub struct AdminConfig {
     pub snapshots_enabled: bool,
     /// `admin.rateLimiterIntervalInMS`: minimum interval between snapshots.
     pub snapshot_interval: Duration,
-    /// `ostler.http.anonymousZnodes`; `None` selects the cluster's default.
-    pub anonymous_znodes: Option<bool>,
+    /// `ostler.http.anonymousZnodes`
+    pub anonymous_znodes: bool,
 }
 
 impl AdminConfig {

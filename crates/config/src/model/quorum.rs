@@ -44,25 +44,12 @@ pub struct QuorumLogins {
 /// Hostname verification of peer certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NameChecks {
-    /// Policy for outbound connections.
-    pub connecting: NameCheck,
-    /// Policy for inbound connections.
-    pub accepting: NameCheck,
+    /// Whether outbound connections are verified.
+    pub connecting: bool,
+    /// Whether inbound connections are verified.
+    pub accepting: bool,
     /// `ssl.quorum.allowReverseDnsLookup`: whether DNS may be used to match a name to an address.
     pub looks_up: bool,
-    /// `fips-mode`, for display only: the other fields already reflect it.
-    pub fips_mode: bool,
-}
-
-/// Policy for a peer whose certificate does not match its host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NameCheck {
-    /// The peer is refused.
-    Required,
-    /// The peer is accepted and the mismatch is logged, unless the ensemble verifies names by default.
-    Told,
-    /// Host names are not verified.
-    Off,
 }
 
 impl QuorumSecurity {

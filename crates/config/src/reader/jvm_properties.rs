@@ -3,11 +3,14 @@
 use ostler_values::jvm_flags::{JAAS_FILE, JvmFlags, KRB5_CONF};
 
 use super::{Origin, RawSetting, Reader, printable};
+use crate::table;
 
 /// Prefixes of the properties of Java itself and of its logging.
 const OF_JAVA: &[&str] = &[
     "com.",
     "file.",
+    "http.",
+    "https.",
     "java.",
     "javax.",
     "jdk.",
@@ -48,10 +51,23 @@ pub(crate) fn read(reader: &mut Reader, flags: &JvmFlags) {
         reader.problem_at(Origin::Property, problem.clone());
     }
     for (key, _) in flags.properties.iter().filter(|(_, value)| value.contains("-Dzookeeper.")) {
-        reader.note_at(
+        reader.problem_at(
             Origin::Property,
             format!("{} continues with another option; put a space before each -D", printable(key)),
         );
+    }
+    for (variable, key, value) in &flags.unread {
+        let Some(row) = table::find(key) else { continue };
+        if table::loses_restriction(
+            row.name,
+            value,
+            reader.given.get(row.name).map_or(row.default, |it| &it.value),
+        ) {
+            let text = format!(
+                "{variable} sets {key}, but the server does not read that variable; put the setting into the file, or unset the variable"
+            );
+            reader.problem_at(Origin::Property, text);
+        }
     }
     reader.jvm_flags = flags.clone();
     let of_java =
@@ -93,15 +109,44 @@ mod tests {
     }
 
     #[test]
-    fn an_overridden_property_that_restricts_access_is_reported() {
-        let flags = with("-Dzookeeper.skipACL=no -Dzookeeper.allowSaslFailedClients=false");
-        let notes =
-            parse("zoo.cfg", b"dataDir=/d\nclientPort=1\nskipACL=yes\nallowSaslFailedClients=false", &flags)
-                .unwrap()
-                .notes;
-        let overridden =
-            Vec::from_iter(notes.iter().map(ToString::to_string).filter(|it| it.contains("overrides")));
-        assert_eq!(overridden, ["zoo.cfg:3: skipACL overrides the value of its -D option"]);
+    fn a_restriction_is_applied_or_refused() {
+        let login = "enforce.auth.enabled=true\nenforce.auth.schemes=digest";
+        let elsewhere =
+            [("KAFKA_OPTS".to_owned(), "-Xmx1g '-Dzookeeper.enforce.auth.enabled=true'".to_owned())];
+        let unread =
+            Overrides { jvm_flags: JvmFlags::of_server(&elsewhere.into(), &[]), ..Overrides::default() };
+        let secure = "secureClientPort=2\nssl.keyStore.location=/k\nssl.clientAuth=none";
+        // The options, the lines, a part of the error, and lines that follow its remedy.
+        for (flags, lines, expected, mended) in [
+            (
+                with("-Dzookeeper.skipACL=no"),
+                "skipACL=yes",
+                "zoo.cfg:3: skipACL overrides the value of its -D option",
+                "",
+            ),
+            (unread, "", "KAFKA_OPTS sets zookeeper.enforce.auth.enabled", login),
+            (with(""), "enforce.auth.enabled=yes", "expected true or false", login),
+            (with(""), "enforce.auth.Enabled=true", "correct its name", login),
+            (with(""), "admin.forceHTTPS=true", "did you mean admin.forceHttps?", "admin.forceHttps=true"),
+            (with(""), "admin.enableServer=no", "expected true or false", "admin.enableServer=false"),
+            (with(""), &format!("{secure}\nclientPort=0"), "remove clientPort", secure),
+        ] {
+            let load =
+                |lines| parse("zoo.cfg", format!("dataDir=/d\nclientPort=1\n{lines}").as_bytes(), &flags);
+            let error = load(lines).map(drop).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+            load(mended).unwrap();
+        }
+        let without_https =
+            parse("zoo.cfg", b"dataDir=/d\nclientPort=1\nadmin.needClientAuth=true", &with(""));
+        assert!(without_https.unwrap().config.admin.is_none());
+        let harmless = "-Dzookeeper.skipACL=no -Dzookeeper.ssl.hostnameVerification=false -Dzookeeper.admin.enableServer=true";
+        let jvm_flags = JvmFlags::of_server(
+            &[("KAFKA_OPTS".into(), harmless.into())].into(),
+            &["zookeeper.enforce.auth.enabled=false".into()],
+        );
+        let text = format!("dataDir=/d\nclientPort=1\nadmin.enableServer=yes\n{login}");
+        parse("zoo.cfg", text.as_bytes(), &Overrides { jvm_flags, ..Overrides::default() }).unwrap();
     }
 
     #[test]

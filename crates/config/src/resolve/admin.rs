@@ -1,13 +1,12 @@
 //! Resolves the `admin.*` settings of the admin HTTP server.
 //!
-//! Clients do not depend on the admin server, so an invalid value never prevents startup. The value is replaced by its
-//! default, or the admin server is disabled, and a note reports it.
+//! Clients do not depend on the admin server, so an invalid value prevents startup only if it could leave the port
+//! open. Any other is replaced by its default, or the admin server is disabled, and a note reports it.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ostler_tls::{ClientAuth, TlsSettings};
-use ostler_values::boolean;
 
 use super::{INT, Reported};
 use crate::model::{AdminConfig, AdminTls, EnsembleConfig, ListenConfig, MetricsConfig, is_loopback};
@@ -23,7 +22,10 @@ pub(crate) fn resolve(
     needs_login: bool,
     stores: Option<&TlsSettings>,
 ) -> Option<AdminConfig> {
-    let is_off = reader.text("admin.enableServer").is_some_and(|text| boolean::parse(&text) == Ok(false));
+    let name = "admin.enableServer";
+    let may_be_off =
+        reader.text(name).is_some_and(|value| crate::table::loses_restriction(name, &value, "true"));
+    let is_off = may_be_off && !reader.switch(name);
     let host = reader.text("admin.serverAddress").map(|host| host.trim_matches(['[', ']']).to_owned());
     let port = number(reader, "admin.serverPort", 0..=65535) as u16;
     let idle_timeout = Duration::from_millis(number(reader, "admin.idleTimeout", 1..=*INT.end()) as u64);
@@ -31,12 +33,20 @@ pub(crate) fn resolve(
     let command_url = command_url(reader);
     let snapshots_enabled = reader.system_switch("admin.snapshot.enabled");
     let interval = number(reader, "admin.rateLimiterIntervalInMS", 0..=*INT.end()) as u64;
-    let name = "ostler.http.anonymousZnodes";
-    let anonymous_znodes = reader.text(name).map(|_| reader.system_switch(name));
+    let anonymous_znodes = reader.system_switch("ostler.http.anonymousZnodes");
     if is_off {
         return None;
     }
     let tls = tls.ok()?;
+    let name = "admin.needClientAuth";
+    if tls.is_none() && reader.system_switch(name) {
+        let text = format!(
+            "the admin HTTP server is disabled: {name}=true needs admin.forceHttps=true or admin.portUnification=true, and \
+             ssl.quorum.keyStore.location"
+        );
+        reader.note(name, text);
+        return None;
+    }
     if port != 0 && ports(listen, metrics, ensemble).contains(&port) {
         let text = format!(
             "the admin HTTP server is disabled: servers of this ensemble already use port {port} for \

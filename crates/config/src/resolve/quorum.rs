@@ -6,7 +6,7 @@ use ostler_tls::TlsSettings;
 use ostler_types::ServerId;
 
 use super::tls::{client_auth, list, path, protocols, store};
-use crate::model::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
+use crate::model::{NameChecks, QuorumLogins, QuorumSecurity};
 use crate::reader::Reader;
 
 pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
@@ -24,10 +24,12 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
     let (key_store, trust_store) = ("ssl.quorum.keyStore.location", "ssl.quorum.trustStore.location");
     let lists = "ostler.ssl.quorum.crlFile";
     if security.tls.is_none() && path(reader, lists).is_some() {
-        reader.note(
-            lists,
-            format!("{lists} has no effect without {key_store}; clients need ostler.ssl.crlFile"),
-        );
+        let text = format!("{lists} has no effect without {key_store}; clients need ostler.ssl.crlFile");
+        match path(reader, "ssl.keyStore.location").is_some() && path(reader, "ostler.ssl.crlFile").is_none()
+        {
+            true => reader.problem(lists, text),
+            false => reader.note(lists, text),
+        }
     }
     match &security.tls {
         None if security.has_tls => {
@@ -75,6 +77,15 @@ fn logins(reader: &mut Reader) -> (Option<QuorumLogins>, bool) {
     let has_secret_file = reader.text("quorum.secretFile").is_some();
     let cause = match (&jaas_file, servers_demand) {
         _ if !is_enabled => return (None, false),
+        (None, true) if !has_secret_file => {
+            reader.problem(
+                server,
+                format!(
+                    "{server}=true needs ostler.jaasFile with the servers' passwords, or quorum.secretFile"
+                ),
+            );
+            None
+        }
         (None, _) => Some("has no effect, since there is no ostler.jaasFile"),
         (_, false) => Some("requires no login, since quorum.auth.serverRequireSasl is not true"),
         _ => has_secret_file.then_some("has no effect, since quorum.secretFile takes precedence"),
@@ -116,28 +127,12 @@ fn tls(reader: &mut Reader) -> Option<TlsSettings> {
     settings.key_store.is_some().then_some(settings)
 }
 
-/// Resolves hostname verification. With `fips-mode`, their default, ZooKeeper 3.9.0 to 3.9.5 do not verify peer host names,
-/// so certificates that work there may contain any name.
 fn names(reader: &mut Reader) -> NameChecks {
-    let [all, accepting] = ["ssl.quorum.hostnameVerification", "ssl.quorum.clientHostnameVerification"]
-        .map(|name| reader.text(name).map(|_| reader.system_switch(name)));
-    let fips_mode = reader.system_switch("fips-mode");
-    let by_default = if fips_mode { NameCheck::Told } else { NameCheck::Required };
-    let check = |set: Option<bool>| match set {
-        Some(true) => NameCheck::Required,
-        Some(false) => NameCheck::Off,
-        None => by_default,
-    };
-    let connecting = check(all);
+    let connecting = reader.system_switch("ssl.quorum.hostnameVerification");
     NameChecks {
         connecting,
-        accepting: match accepting {
-            Some(false) => NameCheck::Off,
-            Some(true) if all != Some(false) => NameCheck::Required,
-            _ => connecting,
-        },
+        accepting: reader.system_switch("ssl.quorum.clientHostnameVerification") && connecting,
         looks_up: reader.system_switch("ssl.quorum.allowReverseDnsLookup"),
-        fips_mode,
     }
 }
 
@@ -151,7 +146,6 @@ fn server_ids(reader: &mut Reader, name: &'static str) -> Vec<ServerId> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::{ConfigError, Loaded, Overrides, parse};
 
     const STORES: &str = "ssl.quorum.keyStore.location=/k.jks\nssl.quorum.trustStore.location=/t.jks\n";
@@ -203,22 +197,19 @@ mod tests {
             assert_eq!(loaded.config.quorum.logins, None);
             assert!(loaded.notes[0].to_string().contains(reason), "{:?}", loaded.notes);
         }
-        let without_file = read(&format!("quorum.auth.enableSasl=true\n{both}")).unwrap();
-        assert!(without_file.notes[0].to_string().contains("there is no ostler.jaasFile"));
+        let without_file = read(&format!("quorum.auth.enableSasl=true\n{both}")).unwrap_err();
+        assert!(without_file.to_string().contains("needs ostler.jaasFile"));
         assert!(read(both).unwrap_err().to_string().contains("needs quorum.auth.enableSasl=true"));
     }
 
     #[test]
     fn hostname_verification_matches_zookeeper() {
-        use NameCheck::{Off, Required, Told};
         let client = "ssl.quorum.clientHostnameVerification";
         for (lines, expected) in [
-            (String::new(), [Told, Told]),
-            ("fips-mode=false".to_owned(), [Required, Required]),
-            ("ssl.quorum.hostnameVerification=true".to_owned(), [Required, Required]),
-            ("ssl.quorum.hostnameVerification=false\nfips-mode=false".to_owned(), [Off, Off]),
-            (format!("fips-mode=false\n{client}=false"), [Required, Off]),
-            (format!("ssl.quorum.hostnameVerification=false\n{client}=true"), [Off, Off]),
+            (String::new(), [true, true]),
+            ("ssl.quorum.hostnameVerification=false".to_owned(), [false, false]),
+            (format!("{client}=false"), [true, false]),
+            (format!("ssl.quorum.hostnameVerification=false\n{client}=true"), [false, false]),
         ] {
             let names = read(&lines).unwrap().config.quorum.names;
             assert_eq!([names.connecting, names.accepting], expected, "{lines}");

@@ -39,10 +39,12 @@ pub(crate) fn resolve(reader: &mut Reader, has_port: bool, has_plaintext_port: b
     let port = if has_port { "secureClientPort" } else { "client.portUnification" };
     let TlsSettings { key_store, trust_store, client_auth, revoked, .. } = &tls.settings;
     if revoked.is_some() && (!is_wanted || *client_auth == ClientAuth::None) {
-        reader.note(
-            "ostler.ssl.crlFile",
-            "ostler.ssl.crlFile has no effect: clients present no certificates".to_owned(),
-        );
+        let (lists, others) = ("ostler.ssl.crlFile", "ostler.ssl.quorum.crlFile");
+        let text = format!("{lists} has no effect: clients present no certificates");
+        match path(reader, "ssl.quorum.keyStore.location").is_some() && path(reader, others).is_none() {
+            true => reader.problem(lists, format!("{text}; servers need {others}")),
+            false => reader.note(lists, text),
+        }
     }
     if !is_wanted {
         if key_store.is_some() {

@@ -114,7 +114,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     honoured(
         "ostler.changeHistoryPublicAuthors",
-        "(false; true in ensembles created before 0.4.0)",
+        "false",
         "true/false",
         "Shows the user names and addresses in the change history to every client that may see the change, not only to \
          administrators.",
@@ -169,7 +169,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     honoured(
         "ostler.http.anonymousZnodes",
-        "(false; true in ensembles created before 0.3.0)",
+        "false",
         "true/false",
         "Allows remote clients to access znodes [over HTTP](security.md#the-http-port) without a verified \
          identity, provided that the plaintext client port would accept them.",

@@ -15,6 +15,39 @@ mod security;
 mod storage;
 mod tls;
 
+/// The settings that can shut someone out, each with the value that does not. A mistake in one of them prevents the start, because it could
+/// leave a server open.
+const RESTRICTIONS: &[(&str, &str)] = &[
+    ("DigestAuthenticationProvider.enabled", "true"),
+    ("admin.enableServer", "true"),
+    ("admin.forceHttps", "false"),
+    ("admin.needClientAuth", "false"),
+    ("admin.serverAddress", "0.0.0.0"),
+    ("allowSaslFailedClients", "true"),
+    ("clientPortAddress", "0.0.0.0"),
+    ("enforce.auth.enabled", "false"),
+    ("enforce.auth.schemes", ""),
+    ("metricsProvider.httpHost", "0.0.0.0"),
+    ("ostler.jaasFile", ""),
+    ("ostler.rootOwners", ""),
+    ("ostler.ssl.crlFile", ""),
+    ("ostler.ssl.quorum.crlFile", ""),
+    ("quorum.auth.enableSasl", "false"),
+    ("quorum.auth.learnerRequireSasl", "false"),
+    ("quorum.auth.serverRequireSasl", "false"),
+    ("quorum.secretFile", ""),
+    ("secureClientPortAddress", "0.0.0.0"),
+    ("sessionRequireClientSASLAuth", "false"),
+    ("skipACL", "true"),
+    ("ssl.clientAuth", "none"),
+    ("ssl.clientHostnameVerification", "false"),
+    ("ssl.hostnameVerification", "false"),
+    ("ssl.quorum.clientAuth", "none"),
+    ("ssl.quorum.clientHostnameVerification", "false"),
+    ("ssl.quorum.hostnameVerification", "false"),
+    ("sslQuorum", "false"),
+];
+
 /// The handling of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
@@ -167,6 +200,22 @@ pub fn find(key: &str) -> Option<&'static Setting> {
     })
 }
 
+pub(crate) fn is_restriction(name: &str) -> bool {
+    RESTRICTIONS.iter().any(|row| row.0 == name)
+}
+
+/// Whether someone might get in that `wanted` would shut out, if the setting is `actual` instead.
+pub(crate) fn loses_restriction(name: &str, wanted: &str, actual: &str) -> bool {
+    let meaning = |value: &str| match &*value.trim().to_ascii_lowercase() {
+        "yes" | "on" | "1" => "true".to_owned(),
+        "no" | "off" | "0" => "false".to_owned(),
+        other => other.to_owned(),
+    };
+    RESTRICTIONS
+        .iter()
+        .any(|&(it, open)| it == name && ![open, &meaning(actual)].contains(&&*meaning(wanted)))
+}
+
 /// Whether a setting applies only to ensembles.
 pub(crate) fn is_for_ensembles(setting: &Setting) -> bool {
     ensemble::SETTINGS.iter().any(|row| row.name == setting.name)
@@ -213,6 +262,16 @@ mod tests {
                     assert!(!why.is_empty() && !instead.is_empty(), "{}", setting.name)
                 }
             }
+        }
+    }
+
+    #[test]
+    fn every_restriction_is_honoured() {
+        for (name, _) in RESTRICTIONS {
+            assert!(
+                find(name).is_some_and(|row| row.name == *name && row.class == Class::Honoured),
+                "{name}"
+            );
         }
     }
 

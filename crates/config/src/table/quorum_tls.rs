@@ -109,17 +109,15 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     honoured(
         "ssl.quorum.hostnameVerification",
-        "(true in a new ensemble, or if fips-mode=false)",
+        "true",
         "true/false",
-        "Refuses a server whose certificate does not match its host in the membership. Without this setting, an \
-         ensemble that was created before release 0.5.0, or from imported or restored data, accepts the server and \
-         logs the mismatch.",
+        "Refuses a server whose certificate does not match its host in the membership.",
     ),
     honoured(
         "ssl.quorum.clientHostnameVerification",
-        "(ssl.quorum.hostnameVerification)",
+        "true",
         "true/false",
-        "Applies hostname verification to servers that connect to this one.",
+        "Applies `ssl.quorum.hostnameVerification` also to servers that connect to this one.",
     ),
     honoured(
         "ssl.quorum.allowReverseDnsLookup",
@@ -127,13 +125,14 @@ pub(super) const SETTINGS: &[Setting] = &[
         "true/false",
         "Allows DNS lookups during hostname verification, to match names to addresses.",
     ),
-    honoured(
+    no_effect(
         "fips-mode",
         "true",
         "true/false",
-        "If false, enables hostname verification between servers; see `ssl.quorum.hostnameVerification`. \
-         It has no other effect: the TLS rules are the same, and DIGEST-MD5 remains available to clients.",
-    ),
+        "Disables DIGEST-MD5, and selects the JDK's own verification of certificates.",
+        "the rules for TLS are always the same, and clients can always use DIGEST-MD5",
+    )
+    .no_op_values(&["true", "false"]),
     honoured(
         "ostler.ssl.quorum.crlFile",
         "(none)",

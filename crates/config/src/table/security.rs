@@ -226,12 +226,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Matches any other setting with this prefix.",
         QUORUM_SECRET,
     ),
-    honoured(
-        "admin.enableServer",
-        "true",
-        "true/false",
-        "Enables the admin HTTP server. Any value other than `false` is treated as `true`.",
-    ),
+    honoured("admin.enableServer", "true", "true/false", "Enables the admin HTTP server."),
     honoured(
         "admin.serverAddress",
         "0.0.0.0",
@@ -277,7 +272,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "admin.needClientAuth",
         "false",
         "true/false",
-        "Requires HTTPS clients of the admin port to present a certificate.",
+        "Requires HTTPS clients of the admin port to present a certificate. Without HTTPS, the port stays closed.",
     ),
     honoured(
         "admin.rateLimiterIntervalInMS",

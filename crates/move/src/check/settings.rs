@@ -1,8 +1,7 @@
 //! Checks that Ostler would serve with the settings that ZooKeeper has.
 
-use ostler_config::{
-    Class, ConfigError, Loaded, NameCheck, Overrides, Release, ServerConfig, ZooKeeperSettings,
-};
+use ostler_config::{Class, ConfigError, Loaded, Overrides, Release, ServerConfig, ZooKeeperSettings};
+use ostler_server::StartFiles;
 use ostler_values::boolean;
 
 use super::{Finding, HostReport, Severity};
@@ -50,21 +49,14 @@ pub fn check(
             report.add(severity, difference.text.replace(&file, "configuration"));
         }
     }
-    if verifies_peer_names(release)
-        && context.config.quorum.has_tls
-        && context.config.quorum.names.connecting == NameCheck::Told
+    // ZooKeeper 3.9.0 to 3.9.5 accept any name by default.
+    if let Some(ensemble) = &context.config.ensemble
+        && let Err(cause) = StartFiles::check_name(&context.config, &ensemble.servers[&ensemble.server_id])
     {
-        let text = "this ZooKeeper verifies the host names of its peers by default, and an ensemble with imported data does not; \
-                    add ssl.quorum.hostnameVerification=true to the configuration file";
-        report.add(Severity::Risk, text);
+        report.add(Severity::Risk, cause);
     }
     report.findings.extend(lost_features(&settings, &jvm, &context.config));
     Some(settings)
-}
-
-/// Whether a release has the fix for CVE-2026-59969, or predates `fips-mode`.
-fn verifies_peer_names(release: Option<Release>) -> bool {
-    release.is_some_and(|release| !matches!(release, [3, 9, ..=5] | [3, 8, 2..=6]))
 }
 
 /// An observer may keep its data in memory only.

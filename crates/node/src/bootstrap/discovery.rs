@@ -413,7 +413,7 @@ impl Discovery {
         if zookeeper_positions.is_empty() && !unreadable.is_empty() {
             return format!(
                 "{this}. Refusing to bootstrap a new ensemble: the ZooKeeper data cannot be read on {}: \
-                 see the log there for the cause. Run `ostler import-zookeeper --ignore-gaps` to import \
+                 see the log there for the cause. Run `ostler import-zookeeper --accept-loss` to import \
                  the readable part",
                 server_list(unreadable)
             );

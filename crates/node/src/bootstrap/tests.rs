@@ -435,7 +435,7 @@ fn reason_reports_bootstrap_progress_and_missing_servers() {
     }
     assert!(empty.reason().ends_with("from the newest ZooKeeper data"));
     let unreadable = reason(PriorData::Unreadable("a bit flipped".to_owned()), 2, "");
-    for part in ["cannot be read on server 1, server 2: ", "ostler import-zookeeper --ignore-gaps"] {
+    for part in ["cannot be read on server 1, server 2: ", "ostler import-zookeeper --accept-loss"] {
         assert!(unreadable.contains(part), "{unreadable}");
     }
 }

@@ -9,7 +9,7 @@ use ostler_tls::Authority;
 use crate::dev_process::Dev;
 use crate::ensemble::Ensemble;
 use crate::ensemble_disks::{compare, write};
-use crate::server::{block_on, wait_for};
+use crate::server::{block_on, run, text, wait_for};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -49,7 +49,7 @@ fn tls_is_enabled_server_by_server_without_affecting_clients() {
 }
 
 #[test]
-fn a_new_ensemble_verifies_host_names_and_an_older_one_warns() {
+fn a_certificate_for_another_host_is_found_before_the_start_and_refused() {
     let (mut ensemble, authority) = (Ensemble::new(3), Authority::new("An ensemble", HOUR).unwrap());
     let dir = tempfile::tempdir().unwrap();
     let [trust, right, wrong] = ["trust", "right", "wrong"].map(|name| dir.path().join(name));
@@ -58,23 +58,21 @@ fn a_new_ensemble_verifies_host_names_and_an_older_one_warns() {
         fs::write(file, authority.server(&[host.to_owned()], HOUR).unwrap().pem().reveal()).unwrap();
     }
     ensemble.form(&[1, 2, 3], &tls_settings(&right, &trust));
-    let markers = [1, 2, 3].map(|id| ensemble.data_dir(id).join("ostler/verifies-peer-names"));
-    wait_for("the default to reach all servers", || markers.iter().all(|marker| marker.exists()));
 
     ensemble.stop(3);
     ensemble.configure(3, &[1, 2, 3].map(|id| (id, "participant")), &tls_settings(&wrong, &trust));
+    let cause = "it is not for 127.0.0.1; issue one for that host";
+    let printed = run(&["serve", ensemble.config_file(3).to_str().unwrap(), "--print-config"]);
+    assert!(printed.status.code() == Some(2) && text(&printed.stderr).contains(cause), "{printed:?}");
     ensemble.start(3);
+    ensemble.wait_for_log(3, cause);
     for id in [1, 2] {
         ensemble.wait_for_log(id, "or set ssl.quorum.hostnameVerification=false");
     }
     assert_eq!(ensemble.mode(3), None);
 
-    (1..=3).for_each(|id| ensemble.kill(id));
-    markers.iter().for_each(|marker| fs::remove_file(marker).unwrap());
-    (1..=3).for_each(|id| ensemble.start(id));
+    fs::copy(&right, &wrong).unwrap();
     ensemble.wait_until_all_serve();
-    ensemble.wait_for_log(1, "any certificate of a trusted authority is accepted");
-    assert!(!markers.iter().any(|marker| marker.exists()));
 }
 
 #[test]

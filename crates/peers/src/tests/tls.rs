@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use ostler_config::{NameCheck, NameChecks, QuorumSecurity};
+use ostler_config::{NameChecks, QuorumSecurity};
 use ostler_platform::tls::Certificates;
 use ostler_tls::{Authority, Issued, StoreFile, TlsSettings};
 
@@ -60,7 +60,7 @@ impl Files {
         self.authority.server(&[name.to_owned()], HOUR).unwrap()
     }
 
-    fn security(&self, (has_tls, is_unified): Mode, key: &Issued, check: NameCheck) -> QuorumSecurity {
+    fn security(&self, (has_tls, is_unified): Mode, key: &Issued, check: bool) -> QuorumSecurity {
         let file = self.path(&format!("{}.pem", key.info().unwrap().subject));
         std::fs::write(&file, key.pem().reveal()).unwrap();
         QuorumSecurity {
@@ -71,12 +71,12 @@ impl Files {
             has_tls,
             is_unified,
             tls: Some(settings(&file, &self.path("trust.pem"))),
-            names: NameChecks { connecting: check, accepting: check, looks_up: true, fips_mode: true },
+            names: NameChecks { connecting: check, accepting: check, looks_up: true },
         }
     }
 
     fn start(&self, id: u8, mode: Mode, key: &Issued) -> Server {
-        start(id, &self.security(mode, key, NameCheck::Required), "127.0.0.1")
+        start(id, &self.security(mode, key, true), "127.0.0.1")
     }
 }
 
@@ -174,9 +174,9 @@ fn a_certificate_must_be_for_the_host_that_the_membership_names() {
     let (right, wrong) = (files.issue("zk1.example.com"), files.issue("zk9.example.com"));
     let at_home =
         |id, key: &Issued, check| start(id, &files.security(ONLY_TLS, key, check), "zk1.example.com");
-    let mut one = at_home(1, &right, NameCheck::Required);
-    link(&mut one, &mut at_home(2, &right, NameCheck::Required));
-    let third = at_home(3, &wrong, NameCheck::Off);
+    let mut one = at_home(1, &right, true);
+    link(&mut one, &mut at_home(2, &right, true));
+    let third = at_home(3, &wrong, false);
     let reason = "the certificate of server 3 is for zk9.example.com, but its address in the membership is \
      zk1.example.com";
     third.peers.set_targets(vec![one.target()]);
@@ -185,10 +185,6 @@ fn a_certificate_must_be_for_the_host_that_the_membership_names() {
     third.peers.set_targets(Vec::new());
     one.peers.set_targets(vec![third.target()]);
     log.wait(&format!("this server refuses {}: {reason}", third.address()));
-    // The default only logs a mismatch, because ZooKeeper would accept it.
-    link(&mut at_home(4, &right, NameCheck::Told), &mut at_home(5, &wrong, NameCheck::Told));
-    log.wait("the certificate of server 5 is for zk9.example.com");
-    log.wait("With ssl.quorum.hostnameVerification=true it would be refused");
 }
 
 #[test]
@@ -203,7 +199,7 @@ fn a_name_fits_the_address_that_it_stands_for() {
 #[test]
 fn new_files_count_for_new_connections() {
     let files = Files::new();
-    let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), NameCheck::Required);
+    let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), true);
     let ends = Arc::<Certificates>::default();
     let tls = PeerTls::load(&security, ends.clone()).unwrap().unwrap();
     let in_use = || ends.all()[0].current().stores.chain().to_vec();
@@ -231,7 +227,7 @@ fn new_files_count_for_new_connections() {
 #[test]
 fn a_server_finds_new_files_by_itself() {
     let (log, files) = (Log::start(), Files::new());
-    let write = |key| files.security(ONLY_TLS, &key, NameCheck::Required);
+    let write = |key| files.security(ONLY_TLS, &key, true);
     let mut tls = PeerTls::load(&write(files.issue("127.0.0.1")), Arc::default()).unwrap().unwrap();
     assert_eq!(log.count("quorum TLS enabled"), 1);
     Arc::get_mut(&mut tls).unwrap().reload_interval = Duration::from_millis(1);
@@ -266,7 +262,7 @@ fn a_port_is_called_open_to_all_unless_it_asks_for_a_secret_or_for_certificates(
     files.start(1, ONLY_TLS, &key);
     assert_eq!(warnings(), 0);
     files.start(1, (true, true), &key);
-    let mut trusting = files.security(ONLY_TLS, &key, NameCheck::Off);
+    let mut trusting = files.security(ONLY_TLS, &key, false);
     trusting.tls.as_mut().unwrap().client_auth = ostler_tls::ClientAuth::None;
     start(1, &trusting, "127.0.0.1");
     assert_eq!(warnings(), 2);
@@ -282,22 +278,18 @@ fn a_certificate_for_another_address_is_refused_even_from_the_membership_address
 }
 
 #[test]
-fn host_names_are_enforced_only_if_configured() {
+fn the_verification_of_host_names_can_be_turned_off() {
     let (log, files) = (Log::start(), Files::new());
     let key = files.issue("127.0.0.2");
-    for check in [NameCheck::Off, NameCheck::Told] {
-        let [mut one, mut two] =
-            [1, 2].map(|id| start(id, &files.security(ONLY_TLS, &key, check), "127.0.0.1"));
-        link(&mut one, &mut two);
-        assert_eq!(log.count("it would be refused") > 0, check == NameCheck::Told);
-    }
+    let [mut one, mut two] = [1, 2].map(|id| start(id, &files.security(ONLY_TLS, &key, false), "127.0.0.1"));
+    link(&mut one, &mut two);
     assert_eq!(log.count("refuses"), 0, "{}", log.text());
 }
 
 #[test]
 fn a_server_that_only_dials_is_linked_with_tls_and_gets_the_secret_for_its_certificate() {
     let (files, port) = (Files::new(), super::offers::ClosedPort::new());
-    let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), NameCheck::Required);
+    let security = files.security(ONLY_TLS, &files.issue("127.0.0.1"), true);
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     Secret::random().unwrap().store(directories[0].path()).unwrap();
     let [mut one, mut two] = [1, 2].map(|id| {

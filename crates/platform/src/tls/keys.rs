@@ -155,11 +155,8 @@ impl Keys {
         if let Some(new) = self.pending() {
             let old = self.current();
             *failure =
-                damaged_revocations(&new.stores, &old.stores).or_else(|| refusal(&new.stores, &old.stores));
+                new.stores.missing_revocations(&old.stores).or_else(|| refusal(&new.stores, &old.stores));
             if failure.is_none() {
-                if let Some(missing) = new.stores.missing_revocations(&old.stores) {
-                    tracing::warn!("{}", missing.message);
-                }
                 log_loaded(&new.accepting, self.reloaded());
                 *self.current.lock() = new;
                 *self.pending.lock() = None;
@@ -191,9 +188,4 @@ impl Keys {
             Audience::Https => "new HTTPS connections use the new key and trust stores",
         }
     }
-}
-
-/// Returns the cause if damage to a file seems to readmit revoked certificates.
-pub fn damaged_revocations(new: &Stores, old: &Stores) -> Option<String> {
-    new.missing_revocations(old).filter(|missing| missing.may_be_damage).map(|missing| missing.message)
 }

@@ -136,6 +136,29 @@ fn names_below_a_znode_that_the_client_may_not_list_are_hidden() {
 }
 
 #[test]
+fn closing_a_subtree_hides_its_earlier_changes() {
+    let mut state = State::new();
+    state.begin_entry(Term(1), LogIndex(1), T0);
+    let mut session = WritingSession::open(&mut state, ostler_types::Slot(1));
+    let owner = AuthId::new("digest", "anna:hash");
+    let acl = Some(vec![AclEntry::new(ostler_types::Perms::ALL, "digest", &owner.id)]);
+    let creates = ["/open", "/app", "/app/kept", "/app/gone"].map(|path| create(path, None));
+    let (delete, close) = (
+        Operation::Delete { path: "/app/gone", version: -1 },
+        Operation::SetAcl { path: "/app", acl, version: -1 },
+    );
+    for operation in creates.into_iter().chain([delete, close]) {
+        state.apply(&session.command(operation), None);
+    }
+    let seen = |identities: &[AuthId]| {
+        let (query, viewer) = (query("/", Order::OldestFirst, 99), Viewer { identities, is_admin: false });
+        paths(&[recorder(1).change_page(&state, state.last_zxid(), &query, viewer).unwrap()])
+    };
+    assert_eq!(seen(&[]), ["/open"]);
+    assert_eq!(seen(std::slice::from_ref(&owner)).len(), 6);
+}
+
+#[test]
 fn only_administrators_see_through_ancestors_that_were_not_recorded() {
     let nested: Vec<_> = (1..=130).map(|depth| "/n".repeat(depth)).collect();
     let state = created(std::slice::from_ref(&nested), 1 << 20);

@@ -14,15 +14,16 @@ use ostler_datadir::{autocreate, new_tree, take_over};
 use ostler_engine::address_book::Policy;
 use ostler_engine::identity::SoleVoter;
 use ostler_node::{BootstrapOutcome, DataDirState, DataError, PriorData, StartupState, Uninitialized};
-use ostler_peers::{Myself, NameDefault, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
+use ostler_peers::{Myself, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use ostler_platform::listen::{self, PortUse};
 use ostler_platform::startup::StartupStatus;
-use ostler_platform::tls::Certificates;
+use ostler_platform::tls::{Audience, Certificates};
 use ostler_replication::Nodes;
 use ostler_storage::Identity;
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, Zxid};
 
+use crate::bootstrap::start_files::name_refusal;
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
 use crate::core::peer_addresses::PeerAddressBook;
@@ -228,8 +229,7 @@ fn initialize(
     }
     let myself = introduction.of(None, node, (0, 0), says);
     let address_book = Arc::new(PeerAddressBook::new(ensemble.clone(), policy(config)));
-    let (peers, names) =
-        start_peers(config, ensemble, &directory, (myself, &address_book), sender, certificates)?;
+    let peers = start_peers(config, ensemble, &directory, (myself, &address_book), sender, certificates)?;
     address_book.update_peers(&peers);
     let ended =
         |_| RecoveryError::from(DataError::Inconsistent("stopped before joining a cluster".to_owned()));
@@ -252,9 +252,7 @@ fn initialize(
                     .bootstrap(members, |state| member.initialize(uninitialized, identity, Some(state)))?,
                 None => {
                     let state = new_tree::state(members, &config.data);
-                    member
-                        .initialize(uninitialized, identity, Some(Box::new(state)))
-                        .inspect(|_| names.enable())?
+                    member.initialize(uninitialized, identity, Some(Box::new(state)))?
                 }
             };
             tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
@@ -313,7 +311,7 @@ fn resume(
     let address_book =
         Arc::new(PeerAddressBook::new(ensemble.clone(), Policy { sole_voter, ..policy(config) }));
     let myself = introduction.of_data(&recovered.data, &address_book);
-    let (peers, _) = start_peers(config, ensemble, directory, (myself, &address_book), sender, certificates)?;
+    let peers = start_peers(config, ensemble, directory, (myself, &address_book), sender, certificates)?;
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
     Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership, public_line: None })
 }
@@ -384,8 +382,15 @@ fn start_peers(
     (myself, address_book): (Myself, &Arc<PeerAddressBook>),
     sender: &CoreSender,
     certificates: &Arc<Certificates>,
-) -> Result<(Peers, Arc<NameDefault>), BootstrapError> {
+) -> Result<Peers, BootstrapError> {
     let settings = peer_settings(config, directory, certificates)?;
+    if let Some(keys) = certificates.get(Audience::Servers)
+        && let Some(cause) =
+            name_refusal(config, &keys.current().stores, &ensemble.servers[&ensemble.server_id])
+    {
+        // The own line may be a listen address, so only the other servers decide.
+        tracing::error!("{cause}");
+    }
     // Bind only now: deriving secrets from passwords takes a while, and peers would wait for a reply.
     let listeners = bind_quorum_ports(config, ensemble)?;
     let on_event = {
@@ -396,12 +401,11 @@ fn start_peers(
             sender.run_inline(None);
         }
     };
-    let names = settings.name_default.clone();
     let peers = Peers::start(settings, listeners, myself, address_book.clone(), on_event)?;
     if ensemble.quorum_listen().len() > 1 {
         peers.listen_also(ensemble.quorum_listen());
     }
-    Ok((peers, names))
+    Ok(peers)
 }
 
 pub(super) fn configured_secrets(config: &ServerConfig) -> Result<Vec<Secret>, BootstrapError> {
@@ -434,7 +438,6 @@ pub fn peer_settings(
         snapshot_bytes_per_second: config.snapshot_bytes_per_second,
         secrets,
         tls: PeerTls::load(&config.quorum, certificates.clone()).map_err(BootstrapError::PeerTls)?,
-        name_default: Arc::new(NameDefault::load(directory)),
         ..PeerSettings::default()
     })
 }

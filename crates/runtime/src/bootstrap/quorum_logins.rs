@@ -25,6 +25,11 @@ pub enum QuorumLoginsError {
     /// The file cannot be read.
     #[error(transparent)]
     File(#[from] LoginsError),
+    #[error(
+        "quorum.auth.serverRequireSasl: the JAAS file asks for Kerberos, which servers cannot use with each other; give all servers \
+         the same quorum.secretFile instead"
+    )]
+    Kerberos,
     /// A section is missing or has no passwords.
     #[error(
         "quorum.auth.enableSasl: {}, which ostler.jaasFile names, has no section {section:?} with {expected}",
@@ -39,8 +44,7 @@ pub enum QuorumLoginsError {
     },
 }
 
-/// Returns a secret for each name and password in the quorum sections, this server's own first. Returns no secrets if
-/// the sections use Kerberos.
+/// Returns a secret for each name and password in the quorum sections, this server's own first.
 pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLoginsError> {
     let file = logins::jaas_file(&config.jaas_file, &config.jvm_flags)?;
     let missing = |section: &String, expected| QuorumLoginsError::Section {
@@ -50,12 +54,7 @@ pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLogins
     };
     let (own, users) = (file.section(&config.learner), file.section(&config.server));
     if [own, users].into_iter().flatten().any(asks_for_kerberos) {
-        tracing::warn!(
-            "quorum.auth.enableSasl has no effect: the JAAS file asks for Kerberos, which is not supported \
-             between servers; they authenticate with a shared secret, negotiated automatically or read \
-             from quorum.secretFile"
-        );
-        return Ok(Vec::new());
+        return Err(QuorumLoginsError::Kerberos);
     }
     let own = own.and_then(own_login).ok_or_else(|| missing(&config.learner, "username and password"))?;
     let users: BTreeSet<_> = users.into_iter().flat_map(all_users).collect();
@@ -123,12 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn missing_sections_are_named_and_kerberos_is_ignored() {
+    fn missing_sections_are_named_and_kerberos_is_refused() {
         let missing = read(&format!("QuorumServer {{ {MODULE} user_a=\"hunter2\"; }};")).unwrap_err();
         assert!(missing.contains("no section \"QuorumLearner\" with username and password"), "{missing}");
         assert!(!missing.contains("hunter2"));
         let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true;";
         let both = format!("QuorumServer {{ {kerberos} }};\nQuorumLearner {{ {kerberos} }};");
-        assert_eq!(read(&both).unwrap(), []);
+        assert!(read(&both).unwrap_err().contains("quorum.secretFile"));
     }
 }

@@ -4,11 +4,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ostler_config::ServerConfig;
+use ostler_config::{QuorumSecurity, ServerConfig};
 use ostler_engine::SaslSettings;
 use ostler_peers::Secret;
-use ostler_platform::tls::{Audience, KeySet};
-use ostler_tls::TlsSettings;
+use ostler_platform::tls::{Audience, KeySet, fits_hosts};
+use ostler_tls::{Stores, TlsSettings};
+use ostler_types::member::{ServerSpec, is_everywhere};
 
 use super::ensemble::configured_secrets;
 use super::quorum_logins::optional_secrets;
@@ -118,6 +119,32 @@ impl StartFiles {
             .or_else(|| StartFiles::https(&config)?.err())
             .or_else(doubt))
     }
+
+    /// Fails if the other servers, which dial this one at `line`, would refuse the name in its certificate. Files that cannot be read
+    /// are left to [`check`](Self::check).
+    pub fn check_name(config: &ServerConfig, line: &ServerSpec) -> Result<(), String> {
+        let settings = config
+            .quorum
+            .tls_in_use()
+            .filter(|it| !config.is_standalone() && !it.files().iter().any(|file| is_pipe(file)));
+        let stores = settings.and_then(|settings| Stores::read(settings, true).ok());
+        stores.and_then(|stores| name_refusal(config, &stores, line)).map_or(Ok(()), Err)
+    }
+}
+
+/// Returns the cause and the remedy if servers with this configuration, which dial this one at `line`, would refuse the name in its certificate.
+pub(super) fn name_refusal(config: &ServerConfig, stores: &Stores, line: &ServerSpec) -> Option<String> {
+    let QuorumSecurity { has_tls, names, .. } = config.quorum;
+    let hosts =
+        Vec::from_iter(line.addresses.iter().map(|it| it.host.clone()).filter(|host| !is_everywhere(host)));
+    let certificate = stores.chain().first().filter(|_| has_tls && names.connecting)?;
+    (!fits_hosts(certificate, &hosts, names.looks_up)).then(|| {
+        format!(
+            "the other servers will refuse the certificate of this one, because it is not for {}; issue one for that host, or set \
+             ssl.quorum.hostnameVerification=false on all servers",
+            hosts.join(" or ")
+        )
+    })
 }
 
 /// Whether a file can be read only once.

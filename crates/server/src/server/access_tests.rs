@@ -6,6 +6,7 @@
 
 mod fixture;
 mod http;
+mod leaks;
 mod opcodes;
 mod table;
 mod words;
@@ -141,25 +142,6 @@ fn znodes(need: Need) -> bool {
 }
 
 #[tokio::test]
-async fn public_routes_show_no_znodes() {
-    let world = plain("");
-    let is_public =
-        |(_, method, need): &(&str, Option<Method>, Need)| method.is_some() && *need == Need::Nothing;
-    let public: Vec<&str> = world.routes.table().filter(is_public).map(|route| route.0).collect();
-    assert_eq!(
-        world.ask(LOCAL, Method::POST, "/api/v1/znode", r#"{"path":"/hidden","text":"hidden"}"#).await.0,
-        201
-    );
-    for path in public {
-        for path in [path.to_owned(), format!("{path}?path=/hidden")] {
-            let (_, text) = world.ask(OUTSIDE, Method::GET, &path, "").await;
-            assert!(!text.contains("/hidden"), "{path}: {text}");
-        }
-    }
-    world.server.stop();
-}
-
-#[tokio::test]
 async fn a_peer_that_reaches_no_client_port_gets_nothing_even_with_credentials() {
     let world =
         plain("ostler.http.anonymousZnodes=true\nostler.admins=world:anyone\n4lw.commands.whitelist=*");
@@ -175,7 +157,7 @@ async fn a_peer_that_reaches_no_client_port_gets_nothing_even_with_credentials()
 }
 
 #[tokio::test]
-async fn in_a_new_ensemble_other_machines_need_a_verified_identity_for_znodes() {
+async fn other_machines_need_a_verified_identity_for_znodes() {
     let world = plain("4lw.commands.whitelist=wchp");
     let allowed = |need| reports(need) || need == Need::Restricted(Word::Wchp);
     for peer in [

@@ -97,14 +97,10 @@ pub(super) fn recorder_settings(config: &ServerConfig) -> RecorderSettings {
     }
 }
 
-pub(super) fn authors(config: &ServerConfig, identity: Identity) -> Authors {
+pub(super) fn authors(config: &ServerConfig) -> Authors {
     let random = || u128::from(ostler_platform::random::random_id());
     Authors {
-        need_admin: config
-            .data
-            .change_history
-            .has_public_authors
-            .map_or(identity.hides_authors(), |public| !public),
+        need_admin: !config.data.change_history.has_public_authors,
         verified: Arc::new(auth_settings(config, None).named_digests().into()),
         key: (random() << 64 | random()).to_le_bytes(),
     }

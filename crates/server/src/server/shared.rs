@@ -12,7 +12,6 @@ use ostler_runtime::audit::AuditLog;
 use ostler_runtime::combiner::CoreSender;
 use ostler_runtime::limits::admission::ResourceLimits;
 use ostler_runtime::limits::memory::Sizes;
-use ostler_storage::Identity;
 use ostler_tree::State;
 use ostler_types::time::Millis;
 use parking_lot::RwLock;
@@ -46,7 +45,7 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(
         config: &ServerConfig,
-        (mut state, identity): (State, Identity),
+        mut state: State,
         core: CoreSender,
         workers: usize,
         access: Access,
@@ -55,7 +54,7 @@ impl Shared {
         let places = descriptors::for_clients(config, workers);
         let Sizes { long_reads, pinned, .. } = Sizes::new(config);
         state.set_history_limits(Sizes::history_limits(config));
-        let authors = settings::authors(config, identity);
+        let authors = settings::authors(config);
         if let Some(audit) = &access.audit {
             audit.set_authors(authors.clone());
         }

@@ -4,7 +4,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 /// The scripts put this character around text that the JVM splits itself, such as that of `JAVA_TOOL_OPTIONS`.
-const MARK: char = '\x1e';
+pub(super) const MARK: char = '\x1e';
 const UNMATCHED: &str = "a quote is not closed";
 
 /// Splits at white space as a shell does after an expansion, in which quotes are ordinary characters. Marked text has quotes.

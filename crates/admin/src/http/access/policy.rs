@@ -6,7 +6,6 @@ use std::net::{IpAddr, TcpListener};
 use hyper::Method;
 use ostler_config::{ServerConfig, Whitelist, Word};
 use ostler_engine::AuthSettings;
-use ostler_storage::Identity;
 use ostler_tls::ClientAuth;
 
 use super::caller::Caller;
@@ -53,11 +52,16 @@ pub struct Policy {
     /// `ssl.clientAuth=need`.
     needs_certificate: bool,
     words: Whitelist,
-    /// `ostler.http.anonymousZnodes`, or the cluster's default.
+    /// `ostler.http.anonymousZnodes`
     allows_anonymous: bool,
 }
 
 impl Need {
+    /// The access to the same information as a four-letter word has.
+    pub(crate) const fn of(word: Word) -> Need {
+        if word.is_public() { Need::Report(Some(word)) } else { Need::Restricted(word) }
+    }
+
     /// Whether a request with this method changes something, by rights that no ACL gives.
     pub(crate) fn is_action(self, method: &Method) -> bool {
         matches!(self, Need::Admin | Need::Super) && !method.is_safe()
@@ -65,19 +69,13 @@ impl Need {
 }
 
 impl Policy {
-    /// `ports` are the open client ports, each with a flag that says whether it is TLS-only. Logs a warning if the default of an
-    /// old cluster leaves znodes open to other machines.
-    pub fn new(
-        config: &ServerConfig,
-        ports: &[(TcpListener, bool)],
-        identity: Identity,
-    ) -> io::Result<Policy> {
+    /// `ports` are the open client ports, each with a flag that says whether it is TLS-only.
+    pub fn new(config: &ServerConfig, ports: &[(TcpListener, bool)]) -> io::Result<Policy> {
         let addresses = |is_secure: bool| {
             let ports = ports.iter().filter(|port| port.1 == is_secure);
             ports.map(|(port, _)| Ok(port.local_addr()?.ip().to_canonical())).collect::<io::Result<Vec<_>>>()
         };
-        let setting = config.admin.as_ref().and_then(|admin| admin.anonymous_znodes);
-        let policy = Policy {
+        Ok(Policy {
             plain: addresses(false)?,
             secure: addresses(true)?,
             needs_certificate: config
@@ -85,23 +83,18 @@ impl Policy {
                 .as_ref()
                 .is_some_and(|tls| tls.settings.client_auth == ClientAuth::Need),
             words: config.words,
-            allows_anonymous: setting.unwrap_or(!identity.restricts_http()),
-        };
-        let is_exposed = config.admin.as_ref().is_some_and(|admin| !admin.is_local())
-            && policy.plain.iter().any(|address| !address.is_loopback())
-            && config.auth.required.is_empty();
-        if is_exposed && policy.allows_anonymous && setting.is_none() {
-            tracing::warn!(
-                "other machines can read and change znodes on the HTTP port without a login, because this ensemble was created \
-                 before release 0.3.0; set ostler.http.anonymousZnodes=false to require a login, or true to keep this behaviour"
-            );
-        }
-        Ok(policy)
+            allows_anonymous: config.admin.as_ref().is_some_and(|admin| admin.anonymous_znodes),
+        })
     }
 
     /// Returns an address on which a client port listens.
     pub(crate) fn client_address(&self) -> Option<IpAddr> {
         self.plain.iter().chain(&self.secure).next().copied()
+    }
+
+    /// Whether `4lw.commands.whitelist` has the word.
+    pub(crate) fn lists(&self, word: Word) -> bool {
+        self.words.allows(word)
     }
 
     /// Checks that a client port would accept a connection from this peer, before any login.
@@ -128,17 +121,17 @@ impl Policy {
         }
         let require = |is_met: bool, denial| if is_met { Ok(()) } else { Err(denial) };
         require(auth.admits(&caller.identities), Denial::WrongScheme)?;
-        let is_near = self.allows_anonymous || (caller.client.is_local() && !caller.is_proxied);
+        let is_near = caller.client.is_local() && !caller.is_proxied;
         match need {
             Need::Nothing | Need::Report(_) => Ok(()),
-            Need::Restricted(_) if self.allows_anonymous || (is_near && caller.is_direct) => Ok(()),
+            Need::Restricted(_) if is_near && caller.is_direct => Ok(()),
             // A verified identity is not enough: any client can add itself to the ACL of a znode that it creates.
             Need::Restricted(_) => require(auth.is_admin(&caller.identities), Denial::NotWhitelisted),
             Need::Znodes if caller.is_verified => Ok(()),
             Need::Znodes => {
                 let is_open = auth.required.is_empty() && reaches(&caller.client, &self.plain);
                 require(is_open && caller.is_direct, Denial::Unverified)?;
-                require(is_near, Denial::Remote)
+                require(is_near || self.allows_anonymous, Denial::Remote)
             }
             Need::Admin => require(auth.is_admin(&caller.identities), Denial::NotAdmin),
             Need::Super => require(caller.is_super(), Denial::NotSuper),
@@ -194,9 +187,6 @@ impl Denial {
 
 #[cfg(test)]
 mod tests {
-    use ostler_config::{Overrides, parse};
-    use ostler_platform::testing::Log;
-
     use super::*;
 
     fn client(peer: &str, local: &str) -> Client {
@@ -222,30 +212,6 @@ mod tests {
                 reaches(&client(peer, local), &[bound.parse().unwrap()]),
                 expected,
                 "{peer} {local} {bound}"
-            );
-        }
-    }
-
-    #[test]
-    fn old_clusters_allow_anonymous_access_and_warn_unless_the_setting_decides() {
-        let (new, old) = (Identity::for_new_cluster(1, 1), Identity { cluster_id: 1, node_id: 1 });
-        let ports = [(TcpListener::bind("0.0.0.0:0").unwrap(), false)];
-        for (identity, line, expected) in [
-            (new, "", (false, 0)),
-            (new, "ostler.http.anonymousZnodes=true", (true, 0)),
-            (old, "", (true, 1)),
-            (old, "admin.serverAddress=127.0.0.1", (true, 0)),
-            (old, "ostler.http.anonymousZnodes=true", (true, 0)),
-            (old, "ostler.http.anonymousZnodes=false", (false, 0)),
-        ] {
-            let text = format!("dataDir=/d\nclientPort=2181\n{line}");
-            let config = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap().config;
-            let log = Log::start();
-            let policy = Policy::new(&config, &ports, identity).unwrap();
-            assert_eq!(
-                (policy.allows_anonymous, log.count("without a login")),
-                expected,
-                "{identity} {line}"
             );
         }
     }

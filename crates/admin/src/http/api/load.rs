@@ -1,5 +1,6 @@
 //! `/api/v1/load`: load, waiting time and limits by tenant, top-level znode and client address.
 
+use ostler_config::Word;
 use ostler_diagnosis::load::{Breakdown, Origin, Rates, Row};
 use ostler_fairness::{Client, ClientLoad};
 use ostler_platform::clock;
@@ -36,7 +37,9 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
         let rates = active.iter().find(|row| row.origin == origin).map(|row| row.rates).unwrap_or_default();
         load.tenants.push(Row { origin, rates, limits: Some(limits) });
     }
-    // Tenants and top-level znodes are as public as `/metrics`, which names them.
+    if !context.has_public_namespaces() && context.check(Need::of(Word::Mntr), caller).is_err() {
+        load.namespaces.clear();
+    }
     let is_redacted = context.check(Need::Admin, caller).is_err();
     if is_redacted {
         load.addresses.clear();

@@ -64,7 +64,7 @@ static RESOURCES: &[Row] = &[
     ("hot", Method::GET, Need::Admin, Demand::Connections, hot::get),
     ("leader", Method::GET, Need::Nothing, Demand::Fixed, leader::get),
     ("leader", Method::POST, Need::Admin, Demand::Fixed, leader::move_leader),
-    // The handler leaves out the addresses unless the caller is an administrator.
+    // The handler leaves out the addresses unless the caller is an administrator, and hidden names of znodes.
     ("load", Method::GET, Need::Nothing, Demand::Fixed, load::get),
     ("login", Method::POST, Need::Nothing, Demand::Fixed, login::login),
     ("logout", Method::POST, Need::Nothing, Demand::Fixed, login::logout),

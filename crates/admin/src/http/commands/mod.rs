@@ -26,6 +26,7 @@ use self::reply::{NoFields, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
 use super::access::Need;
 use super::error::ApiError;
+use super::metrics::shows_namespaces;
 use super::response::plain;
 use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::demand::{self, Demand};
@@ -52,6 +53,8 @@ struct Command {
 enum Work {
     /// Reports or resets statistics or settings.
     Report(Report),
+    /// Reports the metrics that the caller may see.
+    Monitor,
     /// Streams a list of any length.
     List(List),
     /// Streams a snapshot.
@@ -85,43 +88,32 @@ const fn always_available(
 
 /// All commands, sorted by name.
 static COMMANDS: [Command; 28] = [
-    report(
-        &["configuration", "conf", "config"],
-        Need::Report(Some(Word::Conf)),
-        Demand::Fixed,
-        |server, name, _| answer(name, server::configuration(server)),
-    ),
-    report(
-        &["connection_stat_reset", "crst"],
-        Need::Restricted(Word::Crst),
-        Demand::Fixed,
-        |server, name, _| {
-            server.reset_connections();
-            answer(name, NoFields {})
-        },
-    ),
-    report(&["connections", "cons"], Need::Restricted(Word::Cons), Demand::Connections, |server, name, _| {
+    report(&["configuration", "conf", "config"], Need::of(Word::Conf), Demand::Fixed, |server, name, _| {
+        answer(name, server::configuration(server))
+    }),
+    report(&["connection_stat_reset", "crst"], Need::of(Word::Crst), Demand::Fixed, |server, name, _| {
+        server.reset_connections();
+        answer(name, NoFields {})
+    }),
+    report(&["connections", "cons"], Need::of(Word::Cons), Demand::Connections, |server, name, _| {
         answer(name, Connections::of(server, Detail::Full))
     }),
-    report(&["dirs"], Need::Report(Some(Word::Dirs)), Demand::Fixed, |server, name, _| {
+    report(&["dirs"], Need::of(Word::Dirs), Demand::Fixed, |server, name, _| {
         answer(name, server::dirs(server))
     }),
-    report(&["dump"], Need::Restricted(Word::Dump), Demand::Sessions, |server, name, _| {
+    report(&["dump"], Need::of(Word::Dump), Demand::Sessions, |server, name, _| {
         server.dump(|report| answer(name, clients::dump(report))).unwrap_or_else(|error| match error {
             QueryError::Stopping | QueryError::Replaced => not_serving(name),
             QueryError::NoMemory(error) => no_memory(name, error),
         })
     }),
-    always_available(
-        &["environment", "env", "envi"],
-        Need::Report(Some(Word::Envi)),
-        Demand::Fixed,
-        |_, name, _| answer(name, server::environment()),
-    ),
+    always_available(&["environment", "env", "envi"], Need::of(Word::Envi), Demand::Fixed, |_, name, _| {
+        answer(name, server::environment())
+    }),
     always_available(&["get_trace_mask", "gtmk"], Need::Nothing, Demand::Fixed, |server, name, _| {
         answer(name, trace_mask(server))
     }),
-    report(&["hash"], Need::Report(Some(Word::Hash)), Demand::Fixed, |server, name, _| {
+    report(&["hash"], Need::of(Word::Hash), Demand::Fixed, |server, name, _| {
         answer(name, server::hash(server))
     }),
     report(&["initial_configuration", "icfg"], Need::Report(None), Demand::Fixed, |server, name, _| {
@@ -140,9 +132,13 @@ static COMMANDS: [Command; 28] = [
             None => refuse(StatusCode::OK, name, "server is not initialized"),
         }
     }),
-    always_available(&["monitor", "mntr"], Need::Nothing, Demand::Fixed, |server, name, _| {
-        answer(name, server::monitor(server))
-    }),
+    Command {
+        names: &["monitor", "mntr"],
+        need: Need::Nothing,
+        demand: Demand::Fixed,
+        is_always_available: true,
+        work: Work::Monitor,
+    },
     report(&["observer_connection_stat_reset", "orst"], Need::Report(None), Demand::Fixed, |_, name, _| {
         answer(name, NoFields {})
     }),
@@ -162,7 +158,7 @@ static COMMANDS: [Command; 28] = [
     }),
     always_available(
         &["set_trace_mask", "stmk"],
-        Need::Restricted(Word::Stmk),
+        Need::of(Word::Stmk),
         Demand::Fixed,
         |server, name, mask| match mask.map(str::parse) {
             Some(Ok(mask)) => {
@@ -181,11 +177,11 @@ static COMMANDS: [Command; 28] = [
         is_always_available: false,
         work: Work::Snapshot,
     },
-    report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), Demand::Fixed, |server, name, _| {
+    report(&["stat_reset", "srst"], Need::of(Word::Srst), Demand::Fixed, |server, name, _| {
         server.reset_server();
         answer(name, NoFields {})
     }),
-    report(&["stats", "stat"], Need::Report(Some(Word::Stat)), Demand::Connections, |server, name, _| {
+    report(&["stats", "stat"], Need::of(Word::Stat), Demand::Connections, |server, name, _| {
         answer(name, server::stats(server))
     }),
     always_available(&["system_properties", "sysp"], Need::Report(None), Demand::Fixed, |server, name, _| {
@@ -197,10 +193,10 @@ static COMMANDS: [Command; 28] = [
     report(&["watch_summary", "wchs"], Need::Nothing, Demand::Connections, |server, name, _| {
         answer(name, clients::watch_summary(server))
     }),
-    listing(&["watches", "wchc"], Need::Restricted(Word::Wchc), Demand::Connections, clients::watches),
+    listing(&["watches", "wchc"], Need::of(Word::Wchc), Demand::Connections, clients::watches),
     listing(
         &["watches_by_path", "wchp"],
-        Need::Restricted(Word::Wchp),
+        Need::of(Word::Wchp),
         Demand::Connections,
         clients::watches_by_path,
     ),
@@ -258,7 +254,7 @@ impl Command {
     fn method(&self) -> Method {
         match self.work {
             Work::Restore => Method::POST,
-            Work::Report(_) | Work::List(_) | Work::Snapshot => Method::GET,
+            Work::Report(_) | Work::Monitor | Work::List(_) | Work::Snapshot => Method::GET,
         }
     }
 }
@@ -292,6 +288,12 @@ async fn run(
             let work = move |context: &Context| match context.server.admit(demand) {
                 Ok(_permit) => report(&context.server, primary, mask.as_deref()),
                 Err(error) => no_memory(primary, error),
+            };
+            context.run_blocking(work).await
+        }
+        Work::Monitor => {
+            let work = move |context: &Context| {
+                answer(primary, server::monitor(&context.server, shows_namespaces(&request, context)))
             };
             context.run_blocking(work).await
         }

@@ -112,8 +112,8 @@ pub(super) fn last_snapshot(server: &ServerHandle) -> LastSnapshot {
 }
 
 /// Returns the output of `mntr` as key-value pairs.
-pub(super) fn monitor(server: &ServerHandle) -> Ordered<Value> {
-    let text = four_letter::mntr_verbatim(&server.metrics.table());
+pub(super) fn monitor(server: &ServerHandle, has_namespaces: bool) -> Ordered<Value> {
+    let text = four_letter::mntr_verbatim(&server.metrics.table_with(has_namespaces));
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     let value = |text: &str| {
         let whole = text.parse::<i64>().map(Value::from);
@@ -168,7 +168,7 @@ pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
 
 /// Returns the statistics under the names that Jackson derives from ZooKeeper's Java getters.
 fn statistics(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
-    let Ordered(monitor) = monitor(server);
+    let Ordered(monitor) = monitor(server, false);
     let metric = |name: &str| {
         let found = monitor.iter().find(|(known, _)| known == name);
         found.map_or(Value::from(0), |(_, value)| value.clone())

@@ -144,6 +144,11 @@ impl Session {
         }
     }
 
+    pub(super) fn reply(&mut self, frame: &[u8]) -> Vec<u8> {
+        self.0.write_all(frame).unwrap();
+        self.payload().expect("the server replies")
+    }
+
     fn payload(&mut self) -> Option<Vec<u8>> {
         let mut length = [0; 4];
         match self.0.read_exact(&mut length) {

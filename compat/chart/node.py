@@ -5,6 +5,7 @@ A pod runs the command, environment and mounts of its manifest, as its user and 
 
 from __future__ import annotations
 
+import base64
 import itertools
 import json
 import os
@@ -210,7 +211,11 @@ class Node:
         self.stateful_set = self.documents["StatefulSet"]
         api.stateful_set = self.stateful_set
         self.config_maps = {document["metadata"]["name"]: document["data"] for document in documents if document["kind"] == "ConfigMap"}
-        self.secrets: dict[str, dict[str, str]] = {}
+        self.secrets = {
+            document["metadata"]["name"]: {name: base64.b64decode(value).decode() for name, value in document["data"].items()}
+            for document in documents
+            if document["kind"] == "Secret"
+        }
         self.service = f"{self.stateful_set['metadata']['name']}.default.svc"
         self.names = Names(directory / "etc")
         self.numbers = itertools.count(2)

@@ -228,7 +228,7 @@ def main() -> None:
     node = Node(directory / "secured", chart["secured"], program, account, api)
     names = f"{node.service},*.{node.stateful_set['spec']['serviceName']}.default.svc"
     secret = certificates(program, directory / "tls", names)
-    node.secrets = {"clients": secret, "servers": secret, "super": {"super.txt": "super:secret\n"}}
+    node.secrets |= {"clients": secret, "servers": secret, "super": {"super.txt": "super:secret\n"}}
     try:
         attempt("secured", secured, node, api)
     finally:

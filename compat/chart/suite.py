@@ -155,7 +155,7 @@ def refusals() -> list[str]:
 
 def manifests() -> list[str]:
     """packaging/kubernetes is what the chart prints."""
-    if MANIFESTS.read_text().partition("---\n")[2] == template([]).partition("---\n")[2]:
+    if MANIFESTS.read_text().partition("---\n")[2] == template(["quorum.secret=ostler-quorum"]).partition("---\n")[2]:
         return []
     return [f"{MANIFESTS.name} is not what the chart prints: run compat/chart/manifests"]
 

@@ -92,6 +92,7 @@ data:
     reconfigEnabled=true
     standaloneEnabled=false
     autopurge.purgeInterval=1
+    quorum.secretFile=/quorum/quorum-secret
 ---
 # Source: ostler/templates/access.yaml
 # The servers look how many pods there shall be, and can do nothing else.
@@ -218,7 +219,7 @@ spec:
         app.kubernetes.io/component: server
       annotations:
         # New settings restart the servers, one after the other. A new number of servers does not.
-        checksum/settings: 8b12ceaab615ea6dd887668e6fc158f0be48814eaf5bea61ac83d9e08a4191d6
+        checksum/settings: fb7eeb0e25c4070e1dd3df4fe00ccaad7fb6eeeeaee2f1f8dd4f0bdfc5c3a941
     spec:
       serviceAccountName: ostler
       automountServiceAccountToken: true
@@ -317,6 +318,9 @@ spec:
               mountPath: /conf
             - name: scratch
               mountPath: /scratch
+            - name: quorum
+              mountPath: /quorum
+              readOnly: true
       volumes:
         - name: settings
           configMap:
@@ -328,6 +332,10 @@ spec:
         # `ostler snapshot` downloads backups here.
         - name: scratch
           emptyDir: {}
+        - name: quorum
+          secret:
+            secretName: "ostler-quorum"
+            defaultMode: 0440
       affinity:
         # A node that fails takes one server with it, wherever there are enough nodes.
         podAntiAffinity:

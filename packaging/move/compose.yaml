@@ -1,4 +1,5 @@
 # Three ZooKeeper servers under the guard, each with an Ostler server that shares its network and volumes. See README.md.
+# First create the servers' secret: (umask 077; echo QUORUM_SECRET=$(openssl rand -hex 32) > .env)
 x-common: &common
   # All processes need the same user. ZooKeeper's entrypoint drops root only if its command is zkServer.sh.
   user: "1000:1000"
@@ -17,6 +18,7 @@ x-ostler: &ostler
   <<: *common
   image: ostler
   command: ostler serve /conf/zoo.cfg --beside-zookeeper
+  secrets: [{source: quorum, uid: "1000", mode: 0400}]
   # Ostler opens no client port before the cut.
   healthcheck: {disable: true}
 
@@ -42,8 +44,10 @@ configs:
       tickTime=2000
       initLimit=10
       syncLimit=5
+      quorum.secretFile=/run/secrets/quorum
       server.1=zoo1:2888:3888;2181
       server.2=zoo2:2888:3888;2181
       server.3=zoo3:2888:3888;2181
 
 volumes: {ostler: {}, data1: {}, data2: {}, data3: {}, log1: {}, log2: {}, log3: {}}
+secrets: {quorum: {environment: QUORUM_SECRET}}

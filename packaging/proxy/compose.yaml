@@ -1,16 +1,19 @@
 # Three servers, and an application with `ostler proxy` in its network namespace. See docs/manual/proxy.md.
 #
+#   (umask 077; echo QUORUM_SECRET=$(openssl rand -hex 32) > .env)
 #   docker compose up -d && docker compose attach app     # then, in another terminal: docker compose kill zoo1
 services:
   zoo1:
     image: ostler
     hostname: zoo1
     volumes: ["zoo1:/data"]
+    secrets: &secrets [{source: quorum, uid: "1000", mode: 0400}]
     environment:
       ZOO_MY_ID: 1
+      ZOO_CFG_EXTRA: &extra quorum.secretFile=/run/secrets/quorum
       ZOO_SERVERS: &servers server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181
-  zoo2: {image: ostler, hostname: zoo2, volumes: ["zoo2:/data"], environment: {ZOO_MY_ID: 2, ZOO_SERVERS: *servers}}
-  zoo3: {image: ostler, hostname: zoo3, volumes: ["zoo3:/data"], environment: {ZOO_MY_ID: 3, ZOO_SERVERS: *servers}}
+  zoo2: {image: ostler, hostname: zoo2, volumes: ["zoo2:/data"], secrets: *secrets, environment: {ZOO_MY_ID: 2, ZOO_CFG_EXTRA: *extra, ZOO_SERVERS: *servers}}
+  zoo3: {image: ostler, hostname: zoo3, volumes: ["zoo3:/data"], secrets: *secrets, environment: {ZOO_MY_ID: 3, ZOO_CFG_EXTRA: *extra, ZOO_SERVERS: *servers}}
 
   proxy:
     image: ostler
@@ -32,3 +35,4 @@ services:
     tty: true
 
 volumes: {zoo1: {}, zoo2: {}, zoo3: {}}
+secrets: {quorum: {environment: QUORUM_SECRET}}

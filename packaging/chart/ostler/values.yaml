@@ -22,6 +22,9 @@ log:
 scaling:
   enabled: true
 
+quorum:
+  secret: ""
+
 superUser:
   secret: ""
 

@@ -40,6 +40,13 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- if or (not .Values.tls.client.secret) .Values.tls.client.plainPort }}true{{ end -}}
 {{- end }}
 
+{{/* The Secret with which the servers authenticate each other. None if extraConfig has another way. */}}
+{{- define "ostler.quorumSecret" -}}
+{{- if not (regexMatch `(?m)^\s*quorum\.(secretFile|auth\.serverRequireSasl\s*=\s*true)` .Values.extraConfig) -}}
+{{ .Values.quorum.secret | default (printf "%s-quorum" (include "ostler.fullname" .)) }}
+{{- end -}}
+{{- end }}
+
 {{/* All of zoo.cfg but the servers and the super user. */}}
 {{- define "ostler.settings" -}}
 dataDir=/data
@@ -50,6 +57,9 @@ quorumListenOnAllIPs=true
 reconfigEnabled=true
 standaloneEnabled=false
 autopurge.purgeInterval=1
+{{- if include "ostler.quorumSecret" . }}
+quorum.secretFile=/quorum/quorum-secret
+{{- end }}
 {{- if not (include "ostler.plain" .) }}
 clientPort=2181
 clientPortAddress=127.0.0.1
@@ -68,7 +78,6 @@ ssl.trustStore.location=/tls/client/ca.crt
 sslQuorum=true
 ssl.quorum.keyStore.location=/tls/quorum/tls.crt
 ssl.quorum.trustStore.location=/tls/quorum/ca.crt
-ssl.quorum.hostnameVerification=true
 {{- end }}
 {{- with .Values.backup.to }}
 ostler.backup.to={{ . }}

@@ -149,6 +149,11 @@ spec:
               mountPath: /conf
             - name: scratch
               mountPath: /scratch
+            {{- if include "ostler.quorumSecret" . }}
+            - name: quorum
+              mountPath: /quorum
+              readOnly: true
+            {{- end }}
             {{- if .Values.superUser.secret }}
             - name: super-user
               mountPath: /super-user
@@ -178,6 +183,12 @@ spec:
         # `ostler snapshot` downloads backups here.
         - name: scratch
           emptyDir: {}
+        {{- with include "ostler.quorumSecret" . }}
+        - name: quorum
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0440
+        {{- end }}
         {{- with .Values.superUser.secret }}
         - name: super-user
           secret:

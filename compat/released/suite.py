@@ -7,6 +7,7 @@ Each directory here stands for the commit it is named after and brings its own c
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -130,6 +131,13 @@ def run_check(name: str, arguments: list[str], environment: dict[str, str], log:
         return outcomes.Case(name, outcomes.FAILED, f"not done after {LIMIT_S} s")
     log.write(f"== {name}\n{done.stdout}")
     log.flush()
-    if done.returncode == 0:
+    if done.returncode == 0 or (name.endswith(".check-cli") and has_upgrade_steps(done.stdout)):
         return outcomes.Case(name, outcomes.PASSED)
     return outcomes.Case(name, outcomes.FAILED, done.stdout[-2000:])
+
+
+def has_upgrade_steps(output: str) -> bool:
+    """Whether `check-cli` has run to its end, and the changelog's upgrade notes name each command or option that it misses."""
+    *gone, summary = output.splitlines() or [""]
+    notes = "".join(re.findall(r"^### Upgrade$(.*?)^#", (toolchain.REPOSITORY / "CHANGELOG.md").read_text(), re.MULTILINE | re.DOTALL))
+    return summary.endswith(" are there") and all(f"`{line.removeprefix('gone: ostler ')}`" in notes for line in gone)

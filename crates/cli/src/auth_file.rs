@@ -20,10 +20,16 @@ pub(crate) fn identity(file: Option<&Path>) -> Result<Option<String>, AuthFileEr
     let Some(path) = file else { return Ok(None) };
     let text = text_file::read(path)
         .map_err(|source| AuthFileError::Unreadable { path: path.to_owned(), source })?;
-    match text.lines().next() {
-        Some(line) if line.contains(':') => Ok(Some(line.to_owned())),
-        _ => Err(AuthFileError::NoIdentity(path.to_owned())),
+    let line = text.split(['\r', '\n']).next().filter(|line| line.contains(':'));
+    let line = line.ok_or_else(|| AuthFileError::NoIdentity(path.to_owned()))?;
+    // Servers accept any password, so nothing else would name this cause.
+    if line.trim() != line {
+        eprintln!(
+            "warning: {}: the white space around USER:PASSWORD counts as a part of it; remove it unless it is one",
+            path.display()
+        );
     }
+    Ok(Some(line.to_owned()))
 }
 
 /// Reason for a failed super user check. Servers accept any password in `addAuth` and only deny the later request.
@@ -78,7 +84,7 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             identity(Some(file.path())).map_err(|error| error.to_string())
         };
-        for text in ["u:p w ", "u:p w \r\nmore", "\u{feff}u:p w \n"] {
+        for text in ["u:p w ", "u:p w \r", "u:p w \r\nmore", "\u{feff}u:p w \n"] {
             assert_eq!(with(text).unwrap().unwrap(), "u:p w ", "{text:?}");
         }
         assert!(with("\nu:p").unwrap_err().ends_with("the first line is not USER:PASSWORD"));

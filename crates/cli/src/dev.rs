@@ -33,6 +33,8 @@ enum DevError {
     File { path: PathBuf, source: io::Error },
     #[error("{}: corrupt, or not written by `ostler dev`: {source}", path.display())]
     Plan { path: PathBuf, source: serde_json::Error },
+    #[error("{} was not made by `ostler dev`, which would replace it; use another directory", path.display())]
+    Occupied { path: PathBuf },
     #[error("directory name is not valid in a configuration file: {}", dir.display())]
     Name { dir: PathBuf },
     #[error(

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ostler_client::connection::{Client, Error, Pending, Reply};
+use ostler_storage::{RealDisk, SnapshotMeta, SnapshotReader};
 use ostler_types::ErrorCode;
 use ostler_wire::{Request, Response};
 use serde::Deserialize;
@@ -42,9 +43,12 @@ const WINDOW: usize = 8;
 /// Exit status 0: saved and verified; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]
 pub struct SaveArgs {
-    /// Output file; replaced only after the snapshot is complete and verified
+    /// Output file; an older snapshot of the same cluster is replaced once the new one is verified
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Replace the file whatever it contains
+    #[arg(long)]
+    overwrite: bool,
     /// Print a line of JSON instead of text
     #[arg(long)]
     json: bool,
@@ -81,6 +85,8 @@ enum SaveError {
     /// The complete file is renamed into place, so the target must be a regular file.
     #[error("{} is not a regular file: cannot save to a device, pipe or directory", .0.display())]
     NoFile(PathBuf),
+    #[error("{} {cause}, so it was not replaced: choose another name, or use --overwrite", path.display())]
+    Exists { path: PathBuf, cause: &'static str },
     #[error("interrupted")]
     Interrupted,
     #[error("cannot start: {0}")]
@@ -132,6 +138,8 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     if args.file.metadata().is_ok_and(|there| !there.is_file()) {
         return Err(SaveError::NoFile(args.file.clone()));
     }
+    // Fail before the download if possible.
+    replaced_snapshot(args)?;
     let target = args.target.resolve()?;
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
@@ -148,10 +156,39 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     if digest != description.digest {
         return Err(SaveError::Corrupt(format!("its digest is {digest}, not {}", description.digest)));
     }
+    if let Some(old) = replaced_snapshot(args)? {
+        let new = SnapshotReader::open(&RealDisk, file.path())
+            .map_err(|error| SaveError::Corrupt(error.to_string()))?;
+        if let Some(cause) = loss(&old, &new.info().meta) {
+            return Err(SaveError::Exists { path: args.file.clone(), cause });
+        }
+    }
     file.persist(&args.file).map_err(|error| failed(error.error))?;
     ostler_storage::sync_directory(directory).map_err(failed)?;
     drop(progress);
     report(args, &server.address, &description)
+}
+
+/// Describes the snapshot that the file has now, unless any contents may be replaced.
+fn replaced_snapshot(args: &SaveArgs) -> Result<Option<SnapshotMeta>> {
+    if args.overwrite || !args.file.metadata().is_ok_and(|file| file.len() > 0) {
+        return Ok(None);
+    }
+    let reader = SnapshotReader::open(&RealDisk, &args.file);
+    let other = |_| SaveError::Exists {
+        path: args.file.clone(),
+        cause: "is not a snapshot that this command can read",
+    };
+    Ok(Some(reader.map_err(other)?.info().meta))
+}
+
+/// Returns the reason why `old` may have data that `new` lacks.
+fn loss(old: &SnapshotMeta, new: &SnapshotMeta) -> Option<&'static str> {
+    if old.identity.cluster_id != new.identity.cluster_id {
+        Some("is a snapshot of another cluster, or of this server before it lost its data")
+    } else {
+        (old.index > new.index || old.term > new.term).then_some("is newer than the data of this server")
+    }
 }
 
 fn report(args: &SaveArgs, server: &str, description: &Description) -> Result<()> {

@@ -5,7 +5,8 @@ mod writes;
 
 use std::borrow::Cow;
 
-use ostler_types::{ErrorCode, Stat};
+use ostler_types::{ErrorCode, Stat, Zxid};
+use ostler_wire::keeper::ANY_STAT;
 use ostler_wire::multi::OpResult;
 use ostler_wire::{DecodeError, Response};
 
@@ -211,12 +212,33 @@ impl<'a> Multi<'a> {
     /// # Ok(()) });
     /// ```
     pub fn check_unchanged(self, path: &str, stat: &Stat) -> Self {
-        self.check_stat(path, Stat { cversion: -1, ..*stat })
+        self.check_fields(path, Stat { mzxid: stat.mzxid, version: stat.version, ..ANY_STAT })
     }
 
-    /// Like [`check_unchanged`](Self::check_unchanged), and also fails if a child has been created or deleted.
+    /// Like [`check_unchanged`](Self::check_unchanged), and also fails if the ACL has been set.
     #[doc(hidden)]
-    pub fn check_stat(self, path: &str, stat: Stat) -> Self {
+    pub fn check_unchanged_with_acl(self, path: &str, stat: &Stat) -> Self {
+        self.check_fields(
+            path,
+            Stat { mzxid: stat.mzxid, version: stat.version, aversion: stat.aversion, ..ANY_STAT },
+        )
+    }
+
+    /// Like [`check_unchanged`](Self::check_unchanged), but fails only if another transaction than `czxid` has created the znode.
+    #[doc(hidden)]
+    pub fn check_created_by(self, path: &str, czxid: Zxid) -> Self {
+        self.check_fields(path, Stat { czxid, ..ANY_STAT })
+    }
+
+    /// Deletes a znode with its descendants, or fails with NOTEMPTY if they are more than `limit`. The server must have
+    /// [`Feature::RemoveRecursive`](crate::Feature::RemoveRecursive).
+    #[doc(hidden)]
+    pub fn delete_subtree(self, path: &str, limit: u32) -> Self {
+        let path = self.client.path(path);
+        self.add(path, |path| Step::DeleteSubtree { path, limit })
+    }
+
+    fn check_fields(self, path: &str, stat: Stat) -> Self {
         let path = self.client.path(path);
         self.add(path, |path| Step::CheckUnchanged { path, stat })
     }

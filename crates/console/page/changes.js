@@ -68,9 +68,10 @@ export function Create({ znode, close, done }) {
 
 /** @param {Properties} properties */
 export function Delete({ znode, close, done }) {
-  const { path, stat } = znode;
+  const { path } = znode;
+  const [stat, setStat] = useState(znode.stat);
   /** @type {Resource<Subtree>} */
-  const { data: subtree, error } = useResource(address("znode/subtree", { path }));
+  const { data: subtree, error, refresh } = useResource(address("znode/subtree", { path }));
   const [typedName, setTypedName] = useState("");
   const [deleted, setDeleted] = useState(0);
   // Cleared when the user stops the deletion or leaves the dialog.
@@ -80,11 +81,20 @@ export function Delete({ znode, close, done }) {
   const name = path.slice(path.lastIndexOf("/") + 1);
   const change = useChange(async () => {
     shouldContinue.current = true;
-    const version = isMany ? undefined : stat?.version;
+    // The server deletes only what this dialog has shown.
+    const shown = isMany ? { recursive: true, zxid: subtree?.zxid } : { version: stat?.version, czxid: stat?.czxid };
+    const showAgain = async (/** @type {ApiError} */ error) => {
+      if (error.status === 409) {
+        setTypedName("");
+        setStat(/** @type {Znode} */ (await request(address("znode", { path }))).stat);
+        refresh();
+      }
+      throw error;
+    };
     // A large subtree takes several requests.
     for (let sum = deleted; ;) {
       /** @type {{ deleted: number, is_complete?: boolean }} */
-      const answer = await request("znode", { method: "DELETE", body: { path, version, recursive: isMany } });
+      const answer = await request("znode", { method: "DELETE", body: { path, ...shown } }).catch(showAgain);
       sum += answer.deleted;
       setDeleted(sum);
       if (answer.is_complete !== false) break;
@@ -143,7 +153,7 @@ const SCHEMES = ["world", "auth", "digest", "ip", "x509", "sasl"];
 export function EditAcl({ znode, close, done }) {
   const [acl, setAcl] = useState(() => znode.acl ?? []);
   const change = useChange(async () => {
-    await request("znode/acl", { method: "PUT", body: { path: znode.path, acl, version: znode.stat?.aversion } });
+    await request("znode/acl", { method: "PUT", body: { path: znode.path, acl, ...znode.acl_condition } });
     done();
   });
   const set = (/** @type {number} */ at, /** @type {Partial<Acl>} */ part) =>

@@ -1,6 +1,6 @@
 // The dialog that edits a znode's data, and shows the changes before it saves them.
 import { useState } from "./vendor/hooks.js";
-import { request } from "./api.js";
+import { ApiError, address, request } from "./api.js";
 import { reindent, toBytes } from "./data.js";
 import { Diff } from "./diff.js";
 import { bytes } from "./format.js";
@@ -8,6 +8,7 @@ import { html } from "./html.js";
 import { Dialog, FormButtons, UserText, onValue, useChange } from "./parts.js";
 
 /** @import { Properties } from "./changes.js" */
+/** @import { Znode } from "./types.d.ts" */
 
 /**
  * Detects the line ending of a text. A textarea normalizes it to `\n`, so it is restored on save.
@@ -21,7 +22,9 @@ function lineEnd(text) {
 
 /** @param {Properties} properties */
 export function Edit({ znode, close, done }) {
-  const { path, data, stat } = znode;
+  const { path, data } = znode;
+  // The znode that a save replaces. It changes only after a conflict.
+  const [current, setCurrent] = useState(znode);
   const end = data?.base64 === undefined ? lineEnd(data?.text ?? "") : undefined;
   const old = toBytes(data ?? { bytes: 0 });
   const [value, setValue] = useState(() => (end ? (data?.text ?? "") : hexOf(old)));
@@ -31,7 +34,17 @@ export function Edit({ znode, close, done }) {
     const body = end
       ? { text: value.replace(/\r?\n/g, end) }
       : { base64: btoa((given ?? []).map((byte) => String.fromCharCode(byte)).join("")) };
-    await request("znode", { method: "PUT", body: { path, version: stat?.version, ...body } });
+    try {
+      await request("znode", { method: "PUT", body: { path, version: current.stat?.version, czxid: current.stat?.czxid, ...body } });
+    } catch (error) {
+      if (/** @type {ApiError} */ (error).code !== "bad_version") throw error;
+      /** @type {Znode} */
+      const other = await request(address("znode", { path }));
+      if (!other.stat || other.data?.is_cut) throw error;
+      setCurrent(other);
+      const remedy = "Your text is now compared with the new data. Save again to replace that.";
+      throw new ApiError(409, "bad_version", "Another client has changed or replaced this znode.", remedy);
+    }
     done();
   });
   if (data?.is_cut) {
@@ -43,14 +56,15 @@ export function Edit({ znode, close, done }) {
   if (isReview) {
     const text = end ? value : new TextDecoder().decode(Uint8Array.from(given ?? []));
     const problem = jsonProblem(data?.text ?? "") ? undefined : jsonProblem(text);
+    const replaced = toBytes(current.data ?? { bytes: 0 });
     const [before, after] = end
-      ? [data?.text ?? "", value].map((text) => text.replaceAll("\r\n", "\n"))
-      : [old, Uint8Array.from(given ?? [])].map(hexOf);
+      ? [current.data?.text ?? new TextDecoder().decode(replaced), value].map((text) => text.replaceAll("\r\n", "\n"))
+      : [replaced, Uint8Array.from(given ?? [])].map(hexOf);
     return html`<${Dialog} title="Save these changes?" close=${close} isWide>
       <form key="review" onSubmit=${change.submit}>
         <p class="code"><${UserText} text=${path} /></p>
         ${problem && html`<p class="attention" role="alert"><strong>The data was valid JSON, and the new data is not:</strong> <${UserText} text=${problem} /></p>`}
-        <${Changes} before=${before} after=${after} isNull=${!data} />
+        <${Changes} before=${before} after=${after} isNull=${!current.data} />
         <${FormButtons} verb=${problem ? "Save anyway" : "Save"} isDestructive=${Boolean(problem)} ...${change} back="Back" close=${() => setReview(false)} />
       </form>
     <//>`;

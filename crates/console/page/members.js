@@ -116,6 +116,7 @@ function Add({ data, close, refresh }) {
   const [role, setRole] = useState("participant");
   const [ports, setPorts] = useState({ quorum: "2888", election: "3888", client: "2181" });
   const address = host.includes(":") && !host.startsWith("[") ? `[${host}]` : host;
+  const isTaken = data.members.some((member) => member.id === Number(id));
   const line = `server.${id}=${address}:${ports.quorum}:${ports.election}:${role};${ports.client}`;
   const change = useChange(async () => {
     await request("members", { method: "POST", body: { joining: [line], leaving: [], version } });
@@ -140,8 +141,8 @@ function Add({ data, close, refresh }) {
         ["observer", "Observer"],
       ]} />
       <p class="code line">${line}</p>
-      <p>${quorumSummary([...data.members, { role }])}</p>
-      <${FormButtons} verb="Add server ${id}" ...${change} close=${close} />
+      ${isTaken ? html`<p class="attention">Server ${id} is a member already. Choose another id.</p>` : html`<p>${quorumSummary([...data.members, { role }])}</p>`}
+      <${FormButtons} verb="Add server ${id}" ...${change} close=${close} isReady=${!isTaken} />
     </form>
   <//>`;
 }

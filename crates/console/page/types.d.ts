@@ -221,6 +221,7 @@ export type Znode = {
   owner?: string;
   ttl_ms?: number;
   data?: Data;
+  acl_condition?: { version: number; czxid: string };
   stat?: {
     czxid: string;
     mzxid: string;
@@ -270,6 +271,7 @@ export type Lock = {
 };
 export type Subtree = {
   path: string;
+  zxid?: string;
   znodes: number;
   bytes: number;
   ephemerals: number;

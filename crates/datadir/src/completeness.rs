@@ -105,11 +105,6 @@ impl LogEnd {
 }
 
 impl Completeness {
-    /// Whether a command must not use the directory unless the operator accepts a loss.
-    pub fn is_doubtful(&self) -> bool {
-        !matches!(self, Completeness::Proven | Completeness::Unproven)
-    }
-
     /// Returns the way to a directory that is proven to be complete.
     pub fn remedy(&self) -> &'static str {
         match self {

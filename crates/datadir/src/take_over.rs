@@ -343,7 +343,6 @@ pub(crate) mod tests {
     fn start(config: &DataConfig) -> Result<Zxid, RecoveryError> {
         let data_dir = open_standalone(config, &StartupStatus::default(), &|_| true)?;
         let data = recovery::recover(data_dir, recovery::new_identity(), config)?.data;
-        assert!(data.identity.restricts_http(), "a take-over founds a new cluster");
         Ok(data.state.last_zxid())
     }
 

@@ -86,7 +86,7 @@ pub(crate) enum Command {
     /// Run a server.
     ///
     /// Without a configuration file, the server listens on loopback only, stores its data in ./ostler-data, and allows
-    /// all four-letter words. With a ZooKeeper configuration file (zoo.cfg), ZooKeeper's defaults apply. Settings whose
+    /// all four-letter words, unless --listen accepts other machines. With a ZooKeeper configuration file (zoo.cfg), ZooKeeper's defaults apply. Settings whose
     /// guarantees Ostler cannot provide are rejected, never ignored.
     Serve(Serve),
     /// Verify the data of a stopped server (read-only).
@@ -218,7 +218,7 @@ pub(crate) struct ServeOptions {
     pub(crate) or_addresses: bool,
     /// A setting as a JVM property, such as -Djute.maxbuffer=4194304.
     ///
-    /// The configuration file takes precedence. OSTLER_SERVER_JVMFLAGS can hold such options too.
+    /// The configuration file takes precedence. JAVA_TOOL_OPTIONS and JVMFLAGS can hold such options too.
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     pub(crate) properties: Vec<String>,
     #[command(flatten)]
@@ -257,11 +257,11 @@ pub(crate) struct Recover {
     /// Start a new cluster (required; the only recovery mode).
     #[arg(long, required = true)]
     pub(crate) new_cluster: bool,
-    /// Skip the confirmation prompt.
+    /// Accept the loss of any writes that this disk lacks, without the confirmation prompt.
     #[arg(long)]
-    pub(crate) yes_i_know: bool,
+    pub(crate) accept_loss: bool,
     /// Print the report and the result as JSON lines.
-    #[arg(long, requires = "yes_i_know")]
+    #[arg(long, requires = "accept_loss")]
     pub(crate) json: bool,
 }
 
@@ -278,9 +278,9 @@ pub(crate) struct ImportZookeeper {
     /// The new dataLogDir, if it differs from the new dataDir.
     #[arg(long, value_name = "NEWDIR")]
     pub(crate) into_log_dir: Option<PathBuf>,
-    /// Continue if transactions are missing between files, as ZooKeeper silently does.
+    /// Import although writes are missing: between the files, or because the old server still runs or was replaced.
     #[arg(long)]
-    pub(crate) ignore_gaps: bool,
+    pub(crate) accept_loss: bool,
     /// Print the result as a line of JSON.
     #[arg(long)]
     pub(crate) json: bool,

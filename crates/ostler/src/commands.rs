@@ -1,5 +1,6 @@
 //! Runs the parsed command line: one function per command.
 
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -8,8 +9,8 @@ use std::process::ExitCode;
 use ostler_cli::shell::ExportedZnode;
 use ostler_server::config::{self, ConfigError, JvmFlags, Loaded, Overrides};
 use ostler_server::{
-    ExportOptions, ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, Tell, logging,
-    service_manager,
+    ExportOptions, ImportOptions, ImportReport, MigrationError, SeenZnode, StartError, StartFiles, Tell,
+    logging, service_manager,
 };
 
 use crate::arguments::{
@@ -158,10 +159,9 @@ fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
     if options.settings_only || options.or_addresses {
         return printed;
     }
-    match ostler_server::StartFiles::check(&loaded.config) {
-        Ok(warning) => {
-            let warnings = warning.into_iter().chain(outdated_lines(&loaded.config));
-            warnings.for_each(|warning| eprintln!("ostler: warning: {warning}"));
+    match StartFiles::check(&loaded.config).and_then(|warning| Ok([warning, check_lines(&loaded.config)?])) {
+        Ok(warnings) => {
+            warnings.iter().flatten().for_each(|warning| eprintln!("ostler: warning: {warning}"));
             printed
         }
         Err(error) => {
@@ -173,22 +173,31 @@ fn print_config(loaded: &Loaded, options: &ServeOptions) -> Exit {
     }
 }
 
-/// Compares the `server.N` lines with the members of the server that runs with this data, which may be of the previous release.
-fn outdated_lines(config: &config::ServerConfig) -> Option<String> {
-    let (ensemble, data_dir) = (config.ensemble.as_ref()?, &config.data.data_dir);
-    if config.is_standalone() || !data_dir.join(ostler_server::SUBDIRECTORY).is_dir() {
-        return None;
-    }
-    let Ok(members) = ostler_cli::membership::lines_of_running(data_dir) else {
-        return Some("the server.N lines are not compared with the members; run this while the server serves, as its user".to_owned());
+/// Compares the certificate and the `server.N` lines with the members of the server that runs with this data, which may be of the previous
+/// release. Returns a warning about the lines.
+fn check_lines(config: &config::ServerConfig) -> Result<Option<String>, String> {
+    let Some(ensemble) = config.ensemble.as_ref().filter(|_| !config.is_standalone()) else {
+        return Ok(None);
     };
-    let missing = ostler_server::missing_lines(members, ensemble.server_id, &ensemble.servers);
-    (!missing.is_empty()).then(|| {
+    let (data_dir, own) = (&config.data.data_dir, ensemble.server_id);
+    let has_data = data_dir.join(ostler_server::SUBDIRECTORY).is_dir();
+    let members = has_data.then(|| ostler_cli::membership::lines_of_running(data_dir).ok()).flatten();
+    let stored = members.as_ref().and_then(|members| members.get(&own));
+    // The own line may be a listen address, and the stored one may be about to change.
+    let line = stored.filter(|_| ensemble.servers[&own].has_wildcard()).unwrap_or(&ensemble.servers[&own]);
+    StartFiles::check_name(config, line)
+        .or_else(|cause| stored.map_or(Err(cause), |it| StartFiles::check_name(config, it)))?;
+    let Some(members) = members else {
+        let text = "the server.N lines are not compared with the members; run this while the server serves, as its user";
+        return Ok(has_data.then(|| text.to_owned()));
+    };
+    let missing = ostler_server::missing_lines(members, own, &ensemble.servers);
+    Ok((!missing.is_empty()).then(|| {
         format!(
             "a start dials only the server.N lines, and they lack addresses of members; unless those are about to move, add these lines: {}",
             ostler_server::list_lines(&missing)
         )
-    })
+    }))
 }
 
 fn serve_beside_zookeeper(loaded: Loaded, settings: &[String], options: &ServeOptions) -> Exit {
@@ -254,6 +263,8 @@ fn pass_to_kerberos(flags: &JvmFlags) {
 }
 
 fn overrides(options: &ServeOptions) -> Overrides {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
     Overrides {
         data_dir: options.data_dir.clone(),
         data_log_dir: options.data_log_dir.clone(),
@@ -261,7 +272,7 @@ fn overrides(options: &ServeOptions) -> Overrides {
         listen: options.listen.clone(),
         server_id: options.id,
         take_over_zookeeper: options.take_over_zookeeper,
-        jvm_flags: JvmFlags::from_variable("OSTLER_SERVER_JVMFLAGS", &options.properties),
+        jvm_flags: JvmFlags::of_server(&environment, &options.properties),
     }
 }
 
@@ -319,7 +330,7 @@ fn recover(recover: &Recover) -> Exit {
                 }
                 let report = survivor.report();
                 let shown = if recover.json { print(&report.to_json()) } else { print(&report.to_string()) };
-                if shown != Exit::Success || !(recover.yes_i_know || is_confirmed()) {
+                if shown != Exit::Success || !(recover.accept_loss || is_confirmed()) {
                     eprintln!("ostler: nothing was changed");
                     return Exit::Failure;
                 }
@@ -347,8 +358,8 @@ fn is_confirmed() -> bool {
 }
 
 fn import_zookeeper(import: ImportZookeeper) -> Exit {
-    let ImportZookeeper { data_dir, log_dir, into, into_log_dir, ignore_gaps, json } = import;
-    let options = ImportOptions { data_dir, log_dir, into, into_log_dir, ignore_gaps };
+    let ImportZookeeper { data_dir, log_dir, into, into_log_dir, accept_loss, json } = import;
+    let options = ImportOptions { data_dir, log_dir, into, into_log_dir, accept_loss };
     make_data(|on_progress| {
         let report = if options.data_dir.is_file() {
             import_export(&options, on_progress)?

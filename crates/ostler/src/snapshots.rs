@@ -84,7 +84,7 @@ pub(crate) struct Restore {
     /// Read the backup and report the resulting state without writing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Keep sessions and their ephemeral znodes. Safe only if the old servers stopped accepting writes before the
+    /// Let clients resume their sessions. Safe only if the old servers stopped accepting writes before the
     /// snapshot: otherwise clients would rely on writes that were lost.
     #[arg(long)]
     keep_sessions: bool,

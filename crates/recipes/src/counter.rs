@@ -1,6 +1,6 @@
 //! A distributed counter.
 
-use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, LossCause, Version};
+use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Feature, LossCause, Stat, Version};
 
 use crate::ephemeral_node::{create_above, retried};
 use crate::error::Error;
@@ -116,14 +116,34 @@ impl Counter {
     }
 
     /// The value and the znode's version; `None` if there is no znode.
-    async fn read_versioned(&self) -> Result<Option<(i64, i32)>, Error> {
+    async fn read_versioned(&self) -> Result<Option<(i64, Stat)>, Error> {
         match retried(|| self.client.get_data(&self.path)).await {
             Ok((data, stat)) => match self.format.read(&data) {
-                Some(value) => Ok(Some((value, stat.version))),
+                Some(value) => Ok(Some((value, stat))),
                 None => Err(Error::NotANumber { path: self.path.clone() }),
             },
             Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(None),
             Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Fails with BADVERSION if the znode has changed since it had `stat`.
+    async fn replace(&self, stat: &Stat, data: &[u8]) -> Result<(), ClientError> {
+        let version = Version::Exactly(stat.version);
+        // Another read, as a check needs without this feature, would only repeat the last one.
+        if !self.client.has_feature(Feature::CheckStat).await? {
+            return self.client.set_data(&self.path, data, version).await.map(drop);
+        }
+        match self
+            .client
+            .multi()
+            .check_unchanged(&self.path, stat)
+            .set_data(&self.path, data, version)
+            .commit()
+            .await
+        {
+            Err(ClientError::Multi { code, request, .. }) => Err(ClientError::Server { code, request }),
+            done => done.map(drop),
         }
     }
 
@@ -153,9 +173,7 @@ impl Counter {
                 return Err(Error::OutOfRange { path: self.path.clone() });
             };
             let changed = match there {
-                Some((_, version)) => {
-                    self.client.set_data(&self.path, &data, Version::Exactly(version)).await.map(drop)
-                }
+                Some((_, stat)) => self.replace(&stat, &data).await,
                 None => self.client.create(&self.path, &data, CreateMode::Persistent).await.map(drop),
             };
             match changed {

@@ -5,7 +5,9 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 
-use ostler_client::{Client, CreateMode, Error, ErrorCode, LossCause, OneshotWatch, Outcome, Stat, Version};
+use ostler_client::{
+    Client, CreateMode, Error, ErrorCode, LossCause, Multi, OneshotWatch, Outcome, Stat, Version, Zxid,
+};
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
@@ -305,4 +307,21 @@ pub(crate) fn unique_id(session: &Client) -> Uuid {
 /// The path of a child.
 pub(crate) fn join(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
+}
+
+/// Commits the operations that `add` adds, if the znode at `path` is still the one that the transaction `czxid` has created. Returns whether
+/// it is. Apache ZooKeeper cannot check that in the same step.
+pub(crate) async fn commit_if_own<'a>(
+    session: &'a Client,
+    (path, czxid): (&str, Zxid),
+    add: impl FnOnce(Multi<'a>) -> Multi<'a>,
+) -> Result<bool, Error> {
+    match add(session.multi().check_created_by(path, czxid)).commit().await {
+        Ok(_) => Ok(true),
+        Err(Error::Multi { index: 0, code: ErrorCode::NoNode | ErrorCode::BadVersion, .. }) => Ok(false),
+        Err(Error::Multi { code, request, .. }) => Err(Error::Server { code, request }),
+        // The reply was lost, and the server has not recorded the operation.
+        Err(Error::Server { code: ErrorCode::NoNode | ErrorCode::BadVersion, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ostler_client::{Client, CreateOptions, ErrorCode, Multi, Version, WriteResult};
+use ostler_client::{Client, CreateOptions, ErrorCode, Multi, Version, WriteResult, Zxid};
 
 use crate::ephemeral_node::{EphemeralNode, retried};
 use crate::error::{Error, Lost};
@@ -138,16 +138,6 @@ impl Fence {
         Fence { is_path_shared: true, ..Fence::new(session, path, token) }
     }
 
-    /// Fails unless the znode at the path is still the holder's. A multi can only check that there is one.
-    async fn verify(&self) -> Result<(), Error> {
-        match retried(|| self.session.exists(&self.path)).await {
-            Ok(Some(stat)) if stat.czxid.0 == self.token => Ok(()),
-            Ok(_) => Err(Lost::Deleted.into()),
-            Err(ostler_client::Error::SessionEnded(end)) => Err(Lost::SessionEnded(end).into()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     /// Whether [`lost`](Self::lost) has returned, for this fence or a copy.
     pub(crate) fn is_known_lost(&self) -> bool {
         self.is_lost.load(Ordering::Relaxed)
@@ -206,7 +196,7 @@ impl Fence {
 
     /// Starts a multi that is applied only if the lock is still held.
     ///
-    /// The fence of a [`Presence`](crate::Presence) is weaker: it can miss that its znode is deleted and created again
+    /// On Apache ZooKeeper, the fence of a [`Presence`](crate::Presence) is weaker: it can miss that its znode is deleted and created again
     /// around the time of the commit, if its session lives on.
     ///
     /// ```
@@ -230,7 +220,11 @@ impl Fence {
     /// # Ok(()) });
     /// ```
     pub fn multi(&self) -> FencedMulti<'_> {
-        FencedMulti { fence: self, multi: self.session.multi().check(&self.path, Version::Any) }
+        let multi = match self.is_path_shared {
+            true => self.session.multi().check_created_by(&self.path, Zxid(self.token)),
+            false => self.session.multi().check(&self.path, Version::Any),
+        };
+        FencedMulti { fence: self, multi }
     }
 
     /// Waits until the lock is lost and returns the cause.
@@ -401,13 +395,12 @@ impl<'a> FencedMulti<'a> {
     /// [`Multi::commit`]; its index counts the operations given here.
     pub async fn commit(self) -> Result<Vec<WriteResult>, Error> {
         use ostler_client::Error as ClientError;
-        if self.fence.is_path_shared {
-            self.fence.verify().await?;
-        }
         match self.multi.commit().await {
             // The first result is that of our own check.
             Ok(results) => Ok(results.into_iter().skip(1).collect()),
-            Err(ClientError::Multi { index: 0, code: ErrorCode::NoNode, .. }) => Err(Lost::Deleted.into()),
+            Err(ClientError::Multi { index: 0, code: ErrorCode::NoNode | ErrorCode::BadVersion, .. }) => {
+                Err(Lost::Deleted.into())
+            }
             // For instance, this client may not read the znode.
             Err(ClientError::Multi { index: 0, code, request }) => {
                 Err(ClientError::Server { code, request }.into())
@@ -417,9 +410,11 @@ impl<'a> FencedMulti<'a> {
             }
             Err(ClientError::SessionEnded(end)) => Err(Lost::SessionEnded(end).into()),
             // The reply was lost, and the server did not record which operation of a long multi failed.
-            Err(error @ ClientError::Server { code: ErrorCode::NoNode, .. }) => {
+            Err(error @ ClientError::Server { code: ErrorCode::NoNode | ErrorCode::BadVersion, .. }) => {
                 match retried(|| self.fence.session.exists(&self.fence.path)).await {
-                    Ok(None) => Err(Lost::Deleted.into()),
+                    Ok(there) if there.is_none_or(|stat| stat.czxid.0 != self.fence.token) => {
+                        Err(Lost::Deleted.into())
+                    }
                     _ => Err(error.into()),
                 }
             }

@@ -1,10 +1,12 @@
 //! An ephemeral znode that exists as long as its program runs.
 
-use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Outcome, SessionId, Stat, Version};
+use ostler_client::{
+    Client, CreateMode, Error as ClientError, ErrorCode, Outcome, SessionId, Stat, Version, Zxid,
+};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::ephemeral_node::{create_above, is_connection_loss, is_transient, retried};
+use crate::ephemeral_node::{commit_if_own, create_above, is_connection_loss, is_transient, retried};
 use crate::error::{Error, cancelled};
 use crate::fence::{Fence, RETRY_DELAY};
 
@@ -276,17 +278,21 @@ impl PresenceTask {
         self.created = Created::By(token);
         let fence = Fence::at_shared_path(session.clone(), self.path.clone(), token);
         self.state.send_replace(Announced::Yes(fence.clone()));
-        fence.while_held(self.update(session)).await.unwrap_or(Ok(()))
+        fence.while_held(self.update(session, Zxid(token))).await.unwrap_or(Ok(()))
     }
 
     /// Writes new data whenever they are set.
-    async fn update(&mut self, session: &Client) -> Result<(), ClientError> {
+    async fn update(&mut self, session: &Client, czxid: Zxid) -> Result<(), ClientError> {
         // This fails when the presence is withdrawn, which ends this future too.
         while self.wanted.changed().await.is_ok() {
             let data = self.wanted.borrow_and_update().clone();
-            match session.set_data(&self.path, &data, Version::Any).await {
-                Ok(_) => {}
-                Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => return Ok(()),
+            match commit_if_own(session, (&self.path, czxid), |it| {
+                it.set_data(&self.path, &data, Version::Any)
+            })
+            .await
+            {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
                 Err(error) if is_connection_loss(&error) => self.wanted.mark_changed(),
                 Err(error) => return Err(error),
             }
@@ -327,12 +333,9 @@ impl PresenceTask {
             Created::By(_) => {}
         }
         let there = retried(|| session.exists(&self.path)).await?;
-        if !there.is_some_and(|stat| self.has_created(&stat)) {
-            return Ok(());
-        }
-        match session.delete(&self.path, Version::Any).await {
-            Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(()),
-            done => done,
-        }
+        let Some(own) = there.filter(|stat| self.has_created(stat)) else { return Ok(()) };
+        commit_if_own(session, (&self.path, own.czxid), |it| it.delete(&self.path, Version::Any))
+            .await
+            .map(drop)
     }
 }

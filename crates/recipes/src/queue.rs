@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, OneshotWatch, Outcome, Version};
+use ostler_client::{
+    Client, CreateMode, Error as ClientError, ErrorCode, Multi, OneshotWatch, Outcome, Version, WriteResult,
+    Zxid,
+};
 use tokio::runtime::Handle;
 
-use crate::ephemeral_node::{create_parent, is_connection_loss, is_transient, join, retried, unique_id};
+use crate::ephemeral_node::{
+    commit_if_own, create_parent, is_connection_loss, is_transient, join, retried, unique_id,
+};
 use crate::error::{Error, Lost};
 use crate::fence::RETRY_DELAY;
 use crate::wait_queue::{Layout, WaitQueue};
@@ -215,17 +220,23 @@ impl Queue {
         let claimed = loop {
             let multi = session.multi().check(&entry, Version::Any);
             match multi.create(&claim.path, claim.id.as_bytes(), CreateMode::Ephemeral).commit().await {
-                Ok(_) => break true,
+                Ok(results) => match results.last() {
+                    Some(WriteResult::Created { stat, .. }) if stat.czxid.0 != 0 => break Some(stat.czxid),
+                    // ZooKeeper before 3.7.2 returns no stat in a multi.
+                    _ => break own_claim(session, &claim.path, &claim.id).await?,
+                },
                 // After a lost connection, the claim may be our own.
-                Err(ClientError::Multi { code: ErrorCode::NodeExists, .. }) => break claim.is_ours().await?,
-                Err(ClientError::Multi { code: ErrorCode::NoNode, .. }) => break false,
+                Err(ClientError::Multi { code: ErrorCode::NodeExists, .. }) => {
+                    break own_claim(session, &claim.path, &claim.id).await?;
+                }
+                Err(ClientError::Multi { code: ErrorCode::NoNode, .. }) => break None,
                 Err(error) if is_connection_loss(&error) => {}
                 Err(error) => return Err(error.into()),
             }
         };
-        if claimed {
+        if let Some(claimed_by) = claimed {
             match retried(|| session.get_data(&entry)).await {
-                Ok((data, _)) => return Ok(Some(Entry { path: entry, data, claim })),
+                Ok((data, _)) => return Ok(Some(Entry { path: entry, data, claim, claimed_by })),
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -274,6 +285,8 @@ pub struct Entry {
     path: String,
     data: Vec<u8>,
     claim: Claim,
+    /// The transaction that has created the claim.
+    claimed_by: Zxid,
 }
 
 impl Entry {
@@ -332,11 +345,13 @@ impl Entry {
         let claim = &mut self.claim;
         let mut is_in_doubt = false;
         loop {
-            let multi = claim.session.multi().delete(&claim.path, Version::Any);
-            match multi.delete(&self.path, Version::Any).commit().await {
-                Ok(_) => break,
-                Err(ClientError::Multi { code: ErrorCode::NoNode, .. }) if is_in_doubt => break,
-                Err(ClientError::Multi { code: ErrorCode::NoNode, .. }) => return Err(Lost::Deleted.into()),
+            let both =
+                |multi| Multi::delete(multi, &claim.path, Version::Any).delete(&self.path, Version::Any);
+            match commit_if_own(&claim.session, (&claim.path, self.claimed_by), both).await {
+                Ok(is_own) if is_own || is_in_doubt => break,
+                Ok(_) | Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => {
+                    return Err(Lost::Deleted.into());
+                }
                 Err(ClientError::SessionEnded(end)) => return Err(Lost::SessionEnded(end).into()),
                 Err(error) if is_connection_loss(&error) => {
                     is_in_doubt |= error.outcome() != Outcome::NotCarriedOut;
@@ -362,18 +377,13 @@ struct Claim {
     runtime: Handle,
 }
 
-impl Claim {
-    async fn is_ours(&self) -> Result<bool, ClientError> {
-        is_claimed_by(&self.session, &self.path, &self.id).await
-    }
-}
-
-async fn is_claimed_by(session: &Client, path: &str, id: &str) -> Result<bool, ClientError> {
+/// Returns the transaction that has created the claim at `path`, if it has this `id`.
+async fn own_claim(session: &Client, path: &str, id: &str) -> Result<Option<Zxid>, ClientError> {
     // The outcome may be known only to servers that are ahead of this one.
     session.sync(path).await?;
     match retried(|| session.get_data(path)).await {
-        Ok((data, _)) => Ok(data == id.as_bytes()),
-        Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(false),
+        Ok((data, stat)) => Ok((data == id.as_bytes()).then_some(stat.czxid)),
+        Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -386,13 +396,13 @@ impl Drop for Claim {
         let (session, path, id) = (self.session.clone(), self.path.clone(), self.id.clone());
         self.runtime.spawn(async move {
             loop {
-                let removed = match is_claimed_by(&session, &path, &id).await {
-                    Ok(true) => session.delete(&path, Version::Any).await,
-                    Ok(false) => return,
+                let removed = match own_claim(&session, &path, &id).await {
+                    Ok(Some(czxid)) => commit_if_own(&session, (&path, czxid), |it| it.delete(&path, Version::Any)).await,
+                    Ok(None) => return,
                     Err(error) => Err(error),
                 };
                 match removed {
-                    Ok(()) | Err(ClientError::SessionEnded(_) | ClientError::Server { code: ErrorCode::NoNode, .. }) => return,
+                    Ok(_) | Err(ClientError::SessionEnded(_)) => return,
                     Err(error) if is_connection_loss(&error) => {}
                     Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_DELAY).await,
                     Err(error) => {

@@ -6,7 +6,7 @@ use ostler_types::{SessionId, Slot, Zxid};
 
 use crate::State;
 use crate::command::MAX_BOOT;
-use crate::session::{Lane, session_id};
+use crate::session::{Lane, NextSecret, Session, session_id};
 use crate::transaction::CONFIG_PATH;
 
 impl State {
@@ -30,6 +30,15 @@ impl State {
             let boot = begin + margin + random % (end - begin - 2 * margin);
             self.lanes.put(server, Lane { boot, last: 0 });
         }
+    }
+
+    /// Makes sure that no client resumes a session. It keeps its ephemeral znodes until it expires.
+    pub fn lock_out(&mut self, session: SessionId) {
+        let Some(row) = self.sessions.get(session) else { return };
+        // No secret is known that has this hash.
+        let row =
+            Session { secret_hash: [0; 32], next_secret: NextSecret::None, program: None, ..row.clone() };
+        self.sessions.put(session, row);
     }
 
     /// Whether a client that presents this unknown session belongs to another cluster, as far as a standalone server that began

@@ -13,7 +13,7 @@ mod reply;
 mod transport;
 mod write;
 
-use ostler_types::ErrorCode;
+use ostler_types::{ErrorCode, SessionId, Stat, Zxid};
 
 use crate::OpCode;
 
@@ -133,6 +133,21 @@ impl KeeperOp {
         }
     }
 }
+
+/// The Stat with which [`Write::CheckStat`] compares no field.
+pub const ANY_STAT: Stat = Stat {
+    czxid: Zxid(-1),
+    mzxid: Zxid(-1),
+    ctime: -1,
+    mtime: -1,
+    version: -1,
+    cversion: -1,
+    aversion: -1,
+    ephemeral_owner: SessionId(-1),
+    data_length: -1,
+    num_children: -1,
+    pzxid: Zxid(-1),
+};
 
 /// A feature that a server offers to Keeper's clients. The value is the flag's bit position in [`FEATURE_FLAGS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

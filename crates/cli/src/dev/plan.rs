@@ -76,11 +76,21 @@ impl Plan {
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let made = Plan::new(dir, args)?;
-                made.write_files(&args.settings)?;
-                // Write the plan last and atomically: its presence means that the directory is complete.
-                let bytes = serde_json::to_vec_pretty(&made.members).expect("a plan is plain data");
+                // The temporary name shows that the other files are those of an interrupted attempt, and the final one that they are complete.
                 let temporary = dir.join("ensemble.json.tmp");
-                fs::write(&temporary, bytes).map_err(|source| file(&temporary, source))?;
+                let mut own = made
+                    .members
+                    .iter()
+                    .map(|it| made.server_dir(it))
+                    .chain([made.super_file(), made.certificates()]);
+                if let Some(path) = own.find(|path| path.exists() && !temporary.exists()) {
+                    return Err(DevError::Occupied { path });
+                }
+                let bytes = serde_json::to_vec_pretty(&made.members).expect("a plan is plain data");
+                fs::create_dir_all(dir)
+                    .and_then(|()| fs::write(&temporary, bytes))
+                    .map_err(|source| file(&temporary, source))?;
+                made.write_files(&args.settings)?;
                 fs::rename(&temporary, &plan).map_err(|source| file(&plan, source))?;
                 Ok(made)
             }
@@ -219,7 +229,6 @@ impl Plan {
             ("sslQuorum", "true".to_owned()),
             ("ssl.quorum.keyStore.location", path(ca_directory::KEYS)),
             ("ssl.quorum.trustStore.location", path(ca_directory::TRUST)),
-            ("ssl.quorum.hostnameVerification", "true".to_owned()),
         ]
     }
 

@@ -63,6 +63,10 @@ impl ServerProcess {
         command.arg("serve").arg("--stop-on-eof").arg(plan.config_file(member));
         // A service manager expects notifications only from the process that it has started.
         command.env_remove("NOTIFY_SOCKET");
+        // A developer's options for Java are those of clients.
+        for (name, _) in std::env::vars_os().filter(|(_, value)| value.to_string_lossy().contains("-D")) {
+            command.env_remove(name);
+        }
         // The stdin pipe closes when this process exits for any reason, which stops the server. A separate process
         // group keeps Ctrl-C from reaching the server, so there is a single shutdown path. If the server is paused when
         // this process exits, the kernel wakes it with SIGHUP.

@@ -61,6 +61,11 @@ impl Report for AclOutput {
     }
 }
 
+/// Returns an entry whose password hash the server has replaced, as it does for a reader without the permission ADMIN.
+pub(super) fn masked(acl: &[Acl]) -> Option<String> {
+    acl.iter().find(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")).map(typed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

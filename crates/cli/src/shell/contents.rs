@@ -7,6 +7,7 @@ use ostler_client::{
     Acl, Client, CreateMode, CreateOptions, Error, ErrorCode, Feature, ReadResult, SessionId, Stat, Version,
 };
 
+use super::acl;
 use super::failure::{At, Failure, Result};
 use super::subtree::{Subtree, Znode, absolute, relative};
 use crate::restore_subtree::parent;
@@ -78,6 +79,14 @@ impl<'a> Source<'a> {
         for _ in 0..REREADS {
             let Some(((data, stat), (acl, acl_stat))) = found else { return Ok(None) };
             if stat.czxid == acl_stat.czxid {
+                if let Some(entry) = acl::masked(&acl) {
+                    return Err(Failure::Message(format!(
+                        "the server hides the password hash in the ACL {entry} of {path}, so it can be neither copied nor compared: run the \
+                         command as a user with the permission a, or as the super user. If they see the same, the stored entry is \
+                         invalid: replace it with setAcl"
+                    )));
+                }
+                let stat = Stat { aversion: acl_stat.aversion, ..stat };
                 let content =
                     Content { path: relative(path, self.top).to_owned(), data, acl, stat: Some(stat) };
                 return Ok((stat.ephemeral_owner == SessionId::NONE).then_some(content));
@@ -210,6 +219,13 @@ async fn replace(client: &Client, top: &str, contents: &[&Content]) -> Result<()
     let ask = |content: &&Content| ask(client, &path(content), top);
     pipeline::each(contents.iter().copied(), ask, |content, found| -> Result<()> {
         let found = found.at(&path(&content))?;
+        let stat = found.stat.expect("a server's znodes have stats");
+        if stat.ephemeral_owner != SessionId::NONE {
+            return Err(Failure::Message(format!(
+                "{} is now ephemeral, and would vanish with its session: delete it, or remove it from the file",
+                path(&content)
+            )));
+        }
         other_data.extend((found.data != content.data).then_some(content));
         other_acl.extend((found.acl != content.acl).then_some(content));
         Ok(())

@@ -27,6 +27,9 @@ struct Header {
     ostler_export: u32,
     /// Path of the exported subtree.
     top: String,
+    /// The chroot to which `top` is relative.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    chroot: Option<String>,
 }
 
 /// A znode. Parents come before their children.
@@ -69,8 +72,8 @@ fn line(sink: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
     sink.write_all(b"\n")
 }
 
-pub(super) fn begin(sink: &mut impl Write, top: &str) -> io::Result<()> {
-    line(sink, &Header { ostler_export: VERSION, top: top.to_owned() })
+pub(super) fn begin(sink: &mut impl Write, top: &str, chroot: Option<String>) -> io::Result<()> {
+    line(sink, &Header { ostler_export: VERSION, top: top.to_owned(), chroot })
 }
 
 pub(super) fn znode(sink: &mut impl Write, content: &Content, with_stat: bool) -> io::Result<()> {
@@ -92,6 +95,7 @@ pub(super) struct Reader<R: Read> {
     pub(super) line: usize,
     /// Path of the exported subtree.
     pub(super) top: String,
+    pub(super) chroot: Option<String>,
     znodes: usize,
 }
 
@@ -103,7 +107,7 @@ impl<R: Read> Reader<R> {
         let position = Rc::new(Position { line_ends: Cell::new(0), bytes_left: Cell::new(MAX_HEADER_BYTES) });
         let counted = CountLines { text: BufReader::new(text), position: position.clone() };
         let json = Deserializer::from_reader(counted);
-        let mut reader = Reader { json, position, line: 1, top: String::new(), znodes: 0 };
+        let mut reader = Reader { json, position, line: 1, top: String::new(), chroot: None, znodes: 0 };
         let is_empty = reader.is_at_end();
         if reader.position.bytes_left.get() > 0 && is_empty? {
             return Err("the file is empty".to_owned());
@@ -111,8 +115,8 @@ impl<R: Read> Reader<R> {
         let header = serde_json::Value::deserialize(&mut reader.json).unwrap_or_default();
         match header.get("ostler_export").and_then(serde_json::Value::as_u64) {
             Some(1) => {
-                let top = header.get("top").and_then(serde_json::Value::as_str);
-                reader.top = top.unwrap_or_default().to_owned();
+                let field = |name| header.get(name).and_then(serde_json::Value::as_str).map(str::to_owned);
+                (reader.top, reader.chroot) = (field("top").unwrap_or_default(), field("chroot"));
                 Ok(reader)
             }
             Some(version) => Err(format!("unsupported export format version {version}")),
@@ -151,6 +155,11 @@ impl<R: Read> Reader<R> {
                     Some(entries) if entries.is_empty() => return Err(format!("{path}: acl has no entries")),
                     Some(entries) => entries.iter().map(|text| acl::entry(text)).collect::<Result<_, _>>()?,
                 };
+                if let Some(entry) = acl::masked(&acl) {
+                    return Err(format!(
+                        "{path}: the ACL {entry} lacks its password hash: put the hash in place of x, or export as the super user"
+                    ));
+                }
                 self.znodes += 1;
                 Ok(Some(Content {
                     path,
@@ -252,7 +261,7 @@ mod tests {
         for (golden, top) in [(GOLDEN, "/app"), (WITH_STAT, "/")] {
             let contents = read(golden).unwrap();
             let mut written = Vec::new();
-            begin(&mut written, top).unwrap();
+            begin(&mut written, top, None).unwrap();
             contents.iter().for_each(|content| znode(&mut written, content, true).unwrap());
             end(&mut written, contents.len()).unwrap();
             assert_eq!(String::from_utf8(written).unwrap(), golden);

@@ -175,6 +175,10 @@ impl Session {
         self.servers.parse::<ConnectString>().is_ok_and(|string| string.chroot != Default::default())
     }
 
+    pub(super) fn chroot(&self) -> Option<String> {
+        self.has_chroot().then(|| self.root())
+    }
+
     /// Returns the chroot path.
     fn root(&self) -> String {
         let string = self.servers.parse::<ConnectString>();

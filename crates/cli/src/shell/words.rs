@@ -7,8 +7,13 @@ pub(super) fn split(line: &str) -> Result<Vec<String>> {
     let mut words = Vec::new();
     // An editor may have put a byte-order mark before the first line of a script.
     let mut rest = line.trim_start_matches('\u{feff}').trim();
+    // A script whose lines end in CR arrives as one line.
+    let has_one_line = |text: &str| match text.contains('\r') {
+        true => Err(Failure::Usage("the lines end in CR alone: save the script with LF or CRLF".to_owned())),
+        false => Ok(()),
+    };
     if rest.starts_with('#') {
-        return Ok(words);
+        return has_one_line(rest).map(|()| words);
     }
     while let Some(first) = rest.chars().next() {
         let (word, after) = if matches!(first, '"' | '\'') {
@@ -21,6 +26,7 @@ pub(super) fn split(line: &str) -> Result<Vec<String>> {
         };
         words.push(word.to_owned());
         rest = after.trim_start();
+        has_one_line(&after[..after.len() - rest.len()])?;
     }
     Ok(words)
 }
@@ -61,5 +67,11 @@ mod tests {
         assert_eq!(split("create \"\" x").unwrap(), ["create", "", "x"]);
         assert!(split("  # nothing").unwrap().is_empty() && split(" ").unwrap().is_empty());
         assert!(split("set /a 'open").is_err());
+    }
+
+    #[test]
+    fn lines_that_end_in_cr_alone_are_refused() {
+        assert!(split("# a script\rls /\r").is_err() && split("create /a\rls\r").is_err());
+        assert_eq!(split("set /a 'x\ry'\r").unwrap(), ["set", "/a", "x\ry"]);
     }
 }

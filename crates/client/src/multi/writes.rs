@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ostler_types::{CreateMode, ErrorCode, Stat, Zxid, open_acl};
+use ostler_types::{CreateMode, ErrorCode, Stat, open_acl};
 use ostler_wire::keeper::{AnyWrite, Feature, Write, Writes};
 use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{Create, CreateForm, OpCode};
@@ -12,6 +12,7 @@ use crate::client::{Client, Encoded, Pending};
 use crate::error::{Error, Invalid, RequestName};
 use crate::machine::Effect;
 use crate::operations::{CreateOptions, Version, entries};
+use crate::pipeline;
 
 /// A write as requested by the application. Paths are server paths.
 #[derive(Clone, Debug)]
@@ -19,8 +20,10 @@ pub(super) enum Step<'a> {
     Create { path: String, data: Cow<'a, [u8]>, options: CreateOptions },
     SetData { path: String, data: Cow<'a, [u8]>, version: Version },
     Delete { path: String, version: Version },
+    DeleteSubtree { path: String, limit: u32 },
     Check { path: String, version: Version },
     CheckAbsent { path: String },
+    // The fields that are not compared are those of `ANY_STAT`.
     CheckUnchanged { path: String, stat: Stat },
 }
 
@@ -28,6 +31,7 @@ impl Step<'_> {
     /// The feature that a server must have for it.
     fn needs(&self) -> Option<Feature> {
         match self {
+            Step::DeleteSubtree { .. } => Some(Feature::RemoveRecursive),
             Step::CheckAbsent { .. } => Some(Feature::CheckNotExists),
             Step::CheckUnchanged { .. } => Some(Feature::CheckStat),
             Step::Create { .. } | Step::SetData { .. } | Step::Delete { .. } | Step::Check { .. } => None,
@@ -41,6 +45,7 @@ impl Step<'_> {
             Step::Create { path, data, options } => Step::Create { path, data: owned(data), options },
             Step::SetData { path, data, version } => Step::SetData { path, data: owned(data), version },
             Step::Delete { path, version } => Step::Delete { path, version },
+            Step::DeleteSubtree { path, limit } => Step::DeleteSubtree { path, limit },
             Step::Check { path, version } => Step::Check { path, version },
             Step::CheckAbsent { path } => Step::CheckAbsent { path },
             Step::CheckUnchanged { path, stat } => Step::CheckUnchanged { path, stat },
@@ -65,33 +70,19 @@ impl Step<'_> {
             Step::Delete { path, version } => {
                 AnyWrite::ZooKeeper(WriteOp::Delete { path: path.into(), version: version.to_wire() })
             }
+            Step::DeleteSubtree { path, limit } => {
+                AnyWrite::Keeper(Write::RemoveRecursive { path: path.into(), limit: *limit })
+            }
             Step::Check { path, version } => check(path, version.to_wire()),
             Step::CheckAbsent { path } => {
                 AnyWrite::Keeper(Write::CheckNotExists { path: path.into(), version: -1 })
             }
-            Step::CheckUnchanged { path, stat } => AnyWrite::Keeper(Write::CheckStat {
-                path: path.into(),
-                version: stat.version,
-                stat: Stat { mzxid: stat.mzxid, cversion: stat.cversion, ..ANY_STAT },
-            }),
+            Step::CheckUnchanged { path, stat } => {
+                AnyWrite::Keeper(Write::CheckStat { path: path.into(), version: stat.version, stat: *stat })
+            }
         })
     }
 }
-
-/// A Stat that matches every znode.
-const ANY_STAT: Stat = Stat {
-    czxid: Zxid(-1),
-    mzxid: Zxid(-1),
-    ctime: -1,
-    mtime: -1,
-    version: -1,
-    cversion: -1,
-    aversion: -1,
-    ephemeral_owner: ostler_types::SessionId(-1),
-    data_length: -1,
-    num_children: -1,
-    pzxid: Zxid(-1),
-};
 
 fn check(path: &str, version: i32) -> AnyWrite<'_> {
     AnyWrite::ZooKeeper(WriteOp::Check { path: path.into(), version })
@@ -185,14 +176,10 @@ fn submit(
 /// its parent is missing too, the parent is probed instead.
 async fn commit_emulated(client: &Client, steps: Vec<Step<'static>>) -> Result<Vec<WriteResult>, Error> {
     let mut probed: Vec<&str> = Vec::with_capacity(steps.len());
-    let mut versions = Vec::with_capacity(steps.len());
     for step in &steps {
         probed.push(if let Step::CheckAbsent { path } = step { path } else { "" });
-        versions.push(match step {
-            Step::CheckUnchanged { path, stat } => version_if_unchanged(client, path, stat).await?,
-            _ => -1,
-        });
     }
+    let versions = versions_if_unchanged(client, &steps).await?;
     let open = open_acl();
     loop {
         let mut operations = Vec::with_capacity(steps.len());
@@ -236,20 +223,33 @@ async fn commit_emulated(client: &Client, steps: Vec<Step<'static>>) -> Result<V
     }
 }
 
-/// Returns the version to check. If the znode has changed, this is a version that no znode has.
-async fn version_if_unchanged(client: &Client, path: &str, stat: &Stat) -> Result<i32, Error> {
-    let client = client.with_real_root();
-    // The server may be behind.
-    let (synced, found) = (client.sync(path), client.exists(path));
-    synced.await?;
-    match found.await {
-        Ok(Some(found)) if found.mzxid != stat.mzxid || ![-1, found.cversion].contains(&stat.cversion) => {
-            Ok(i32::MIN)
-        }
-        // If the znode is missing or unreadable, the check in the multi reports that.
-        Ok(_) | Err(Error::Server { .. }) => Ok(stat.version),
-        Err(error) => Err(error),
+/// Returns the version to check for each step. If its znode has changed, this is a version that no znode has.
+async fn versions_if_unchanged(client: &Client, steps: &[Step<'_>]) -> Result<Vec<i32>, Error> {
+    let (client, mut versions) = (client.with_real_root(), vec![-1; steps.len()]);
+    let checks = Vec::from_iter(steps.iter().enumerate().filter_map(|(at, step)| match step {
+        Step::CheckUnchanged { path, stat } => Some((at, path, stat)),
+        _ => None,
+    }));
+    if let Some((_, path, _)) = checks.first() {
+        // The server may be behind.
+        client.sync(path).await?;
     }
+    let fields = |stat: &Stat| [stat.czxid.0, stat.mzxid.0, stat.aversion.into()];
+    let differs = |found: &Stat, stat: &Stat| {
+        fields(found).into_iter().zip(fields(stat)).any(|(is, was)| was != -1 && is != was)
+    };
+    for part in checks.chunks(pipeline::WINDOW) {
+        let reads = Vec::from_iter(part.iter().map(|(_, path, _)| client.exists(path)));
+        for (read, &(at, _, stat)) in reads.into_iter().zip(part) {
+            versions[at] = match read.await {
+                Ok(Some(found)) if differs(&found, stat) => i32::MIN,
+                // If the znode is missing or unreadable, the check in the multi reports that.
+                Ok(_) | Err(Error::Server { .. }) => stat.version,
+                Err(error) => return Err(error),
+            };
+        }
+    }
+    Ok(versions)
 }
 
 fn parent(path: &str) -> &str {

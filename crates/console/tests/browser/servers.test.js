@@ -171,6 +171,45 @@ test("a znode whose name is a script is created, shown, changed and deleted", { 
   assert.deepEqual(errors, []);
 });
 
+/** Changes a znode as another client. @param {string} method @param {object} body */
+async function meanwhile(method, body) {
+  const response = await page.request.fetch(new URL("../api/v1/znode", page.url()).href, { method, data: body });
+  assert.ok(response.ok(), await response.text());
+}
+
+test("the editor does not overwrite a znode that has replaced the one it has shown", { skip }, async () => {
+  await meanwhile("POST", { path: "/edited", text: "first" });
+  await page.goto(new URL("#/tree?path=/edited", page.url()).href);
+  await page.locator(".znode > pre.data", { hasText: "first" }).waitFor();
+  await page.getByRole("button", { name: "Edit" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("textbox").fill("mine");
+  await page.getByRole("button", { name: "Review changes" }).click();
+  await meanwhile("DELETE", { path: "/edited" });
+  await meanwhile("POST", { path: "/edited", text: "theirs" });
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await dialog.getByText("Another client has changed or replaced this znode.").waitFor();
+  assert.match(await dialog.innerText(), /theirs[^]*mine/);
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await page.locator(".znode > pre.data", { hasText: "mine" }).waitFor();
+});
+
+test("a deletion stops at znodes that its dialog has not counted", { skip }, async () => {
+  await meanwhile("POST", { path: "/edited/counted" });
+  await page.getByRole("button", { name: "Delete…" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("textbox").fill("edited");
+  await meanwhile("POST", { path: "/edited/new" });
+  await dialog.getByRole("button", { name: "Delete 2 znodes" }).click();
+  await dialog.getByText("/edited has new znodes since the preview.").waitFor();
+  const again = dialog.getByRole("button", { name: "Delete 3 znodes" });
+  assert.ok(await again.isDisabled());
+  await dialog.getByRole("textbox").fill("edited");
+  await again.click();
+  await dialog.waitFor({ state: "detached" });
+  assert.deepEqual(errors, []);
+});
+
 test("a lock shows the clients of other servers, and passes to the next in its queue", { skip }, async () => {
   const contenders = [];
   for (const id of [roles.leader, roles.follower, roles.survivor]) {

@@ -11,7 +11,7 @@ pub enum KeeperError {
     #[error(
         "{}: entry {next} of the log follows {last}, so the log has a gap; if the log is in another \
          directory (log_storage_path of Keeper), give it with --log-dir; otherwise import from the files of \
-         another server; --ignore-gaps continues without them", file.display()
+         another server; --accept-loss continues without them", file.display()
     )]
     Gap {
         /// The file in which the gap was found.
@@ -24,7 +24,7 @@ pub enum KeeperError {
     /// The log ends before the last entry of a snapshot that cannot be used.
     #[error(
         "the log ends with entry {last}, but there is a snapshot up to {needed}, which cannot be used: import from the \
-         files of another server; --ignore-gaps continues without what is missing"
+         files of another server; --accept-loss continues without what is missing"
     )]
     LogTooShort {
         /// The last entry of the log.

@@ -26,7 +26,7 @@ pub enum MigrationError {
     /// There is no snapshot, and the log does not reach back to the beginning.
     #[error(
         "there is no snapshot, and the log begins with transaction {first}: earlier transactions are \
-         missing; import from the files of another server, or from a backup; --ignore-gaps continues \
+         missing; import from the files of another server, or from a backup; --accept-loss continues \
          without them"
     )]
     NoBeginning {
@@ -43,7 +43,7 @@ pub enum MigrationError {
     #[error(
         "{} holds no transaction log, so everything after the snapshot would be missing; if the log is in another \
          directory (dataLogDir of zoo.cfg, log_storage_path of Keeper), give it with --log-dir; \
-         --ignore-gaps imports the \
+         --accept-loss imports the \
          snapshot alone", .0.display()
     )]
     NoLog(PathBuf),
@@ -74,7 +74,7 @@ pub enum MigrationError {
     /// Transactions are missing.
     #[error(
         "{}: transaction {next} follows {last}, so the log has a gap; look for a log file that was moved or \
-         deleted, or import from the files of another server; --ignore-gaps continues without them, as \
+         deleted, or import from the files of another server; --accept-loss continues without them, as \
          ZooKeeper would",
         file.display()
     )]
@@ -90,7 +90,7 @@ pub enum MigrationError {
     #[error(
         "the log ends with transaction {last}, but a snapshot contains transactions up to {needed}: log files are \
          missing; give the dataLogDir of zoo.cfg with --log-dir, or import from the files of another server; \
-         --ignore-gaps continues without them, as ZooKeeper would"
+         --accept-loss continues without them, as ZooKeeper would"
     )]
     LogTooShort {
         /// The last transaction of the log.
@@ -112,6 +112,15 @@ pub enum MigrationError {
     /// The old server is not stopped.
     #[error("ZooKeeper is writing to {}: stop it first", .0.display())]
     Running(PathBuf),
+    #[error(
+        "{0} is still running, so the import would lack all later writes; stop it first, or pass --accept-loss for a rehearsal"
+    )]
+    StillRunning(String),
+    #[error(
+        "these files are fenced, because Ostler has taken them over before, and lack every write since then; restore a backup of Ostler, \
+         or pass --accept-loss"
+    )]
+    Fenced,
     /// The new directory belongs to the old server.
     #[error("{} is the old server's own directory, which is never modified; specify a new directory", .0.display())]
     Source(PathBuf),

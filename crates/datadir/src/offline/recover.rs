@@ -250,7 +250,7 @@ impl Survivor {
         self.fence_old_clients()?;
         let swap = SwapDirs::new(&self.config.data_dir, &self.config.data_log_dir);
         swap.clear()?;
-        let identity = recovery::new_identity().succeeding(self.old.cluster_id);
+        let identity = recovery::new_identity();
         let members = {
             let state = self.state.read();
             let membership = state.membership();
@@ -468,7 +468,7 @@ impl fmt::Display for RecoverReport {
         }
         writeln!(
             f,
-            "It becomes the first server of a new cluster. All sessions expire, with their ephemeral znodes.\n\
+            "It becomes the first server of a new cluster. All sessions end, and their ephemeral znodes after their timeouts.\n\
              LOST: every write that the other servers acknowledged without this one, that is, everything \
              after zxid {}.\n\
              Servers of the old cluster cannot join the new one with the data they have. Make sure that none of them \

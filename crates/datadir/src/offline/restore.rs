@@ -2,7 +2,7 @@
 //! a point in time in a backup store.
 //!
 //! Clients may have seen writes after the snapshot, which are now lost. Zxids therefore continue above any that the old
-//! cluster can have issued, and its sessions are closed: no watch reports the lost writes, so a client that resumed its
+//! cluster can have issued, and its sessions cannot be resumed: no watch reports the lost writes, so a client that resumed its
 //! session would keep stale data.
 
 use std::fmt;
@@ -14,8 +14,8 @@ use ostler_node::DataError;
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_storage::{RealDisk, SnapshotError, SnapshotInfo, SnapshotReader};
-use ostler_tree::{Command, EndCause, EndCondition, Outcome, State};
-use ostler_types::{SessionId, Slot, Zxid};
+use ostler_tree::{Command, Outcome, State};
+use ostler_types::Zxid;
 use serde::Serialize;
 
 use crate::completeness::OF_A_BACKUP;
@@ -104,9 +104,9 @@ pub struct RestoreReport {
     pub znodes: usize,
     /// Number of sessions kept.
     pub sessions: usize,
-    /// Number of sessions closed.
+    /// Number of sessions that cannot be resumed.
     pub ended_sessions: usize,
-    /// Number of ephemeral znodes deleted with the closed sessions.
+    /// Number of their ephemeral znodes, which stay for the sessions' timeouts.
     pub ended_ephemerals: usize,
     /// Warnings about a snapshot of ZooKeeper.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -193,14 +193,16 @@ fn create_data_dir(
         return Err(RestoreError::Zxid(snapshot_zxid));
     }
     state.renew_boots(random_id() as u32);
-    let ephemerals = state.ephemeral_count();
-    let ended_sessions = if options.keep_sessions { 0 } else { end_sessions(&mut state) };
+    let (mut sessions, mut ended_sessions, mut ended_ephemerals) = (state.sessions().len(), 0, 0);
+    if !options.keep_sessions {
+        end_sessions(&mut state);
+        (sessions, ended_sessions, ended_ephemerals) = (0, sessions, state.ephemeral_count());
+    }
     // Drop the old cluster's members.
     state.reset_membership(Default::default());
-    let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
-    let ended_ephemerals = ephemerals - state.ephemeral_count();
+    let (zxid, znodes) = (state.last_zxid(), state.node_count() - 1);
     progress(format_args!("writing {znodes} znodes to {} and verifying them", options.into.display()));
-    let identity = crate::recovery::new_identity().succeeding(cluster_id);
+    let identity = crate::recovery::new_identity();
     NewData::begin(&options.into, options.log_dir())?.fill_as(
         identity,
         state,
@@ -240,19 +242,12 @@ pub(super) fn skip_lost_zxids(state: &mut State, saved_ms: u64) -> bool {
     matches!(raised, Some(Outcome::Bootstrapped { .. }))
 }
 
-pub(super) fn end_sessions(state: &mut State) -> usize {
-    let sessions: Vec<(SessionId, Slot)> = state.sessions().map(|(id, row)| (id, row.server)).collect();
-    for &(session, owner) in &sessions {
-        let end = Command::EndSession {
-            session,
-            condition: EndCondition::Always,
-            cause: EndCause::Killed,
-            last_heard_ms: state.time_ms(),
-            owner,
-        };
-        state.apply(&end, None);
+/// Makes the clients of all sessions find them expired. A client may rely on its locks for another timeout, so the sessions stay until the new
+/// leader expires them.
+pub(super) fn end_sessions(state: &mut State) {
+    for session in Vec::from_iter(state.sessions().map(|(id, _)| id)) {
+        state.lock_out(session);
     }
-    sessions.len()
 }
 
 impl RestoreReport {
@@ -281,7 +276,7 @@ impl fmt::Display for RestoreReport {
         if self.ended_sessions > 0 {
             writeln!(
                 f,
-                "  expired {} and deleted {}: clients must open new sessions",
+                "  expired {}: clients must open new ones. The servers delete {} after the sessions' timeouts",
                 counted(self.ended_sessions, "session"),
                 counted(self.ended_ephemerals, "ephemeral znode")
             )?;
@@ -343,7 +338,12 @@ mod tests {
             ended_ephemerals: ended_sessions,
         };
         let one = report(0, 1).to_string();
-        assert!(one.contains("expired 1 session and deleted 1 ephemeral znode:"), "{one}");
+        assert!(
+            one.contains(
+                "expired 1 session: clients must open new ones. The servers delete 1 ephemeral znode after"
+            ),
+            "{one}"
+        );
         let several = report(2, 3).to_string();
         assert!(several.contains("kept 2 sessions") && several.contains("expired 3 sessions"), "{several}");
     }

@@ -3,6 +3,7 @@
 mod operator;
 mod summary;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -71,7 +72,7 @@ pub enum MoveCommand {
 pub struct Target {
     /// The configuration file of the server on this host.
     ///
-    /// Defaults to the first zoo.cfg in ., conf, /conf, /etc/zookeeper/conf and /etc/zookeeper.
+    /// Defaults to the only zoo.cfg in ., conf, /conf, /etc/zookeeper/conf and /etc/zookeeper.
     file: Option<PathBuf>,
     /// Print the result as a line of JSON.
     #[arg(long)]
@@ -144,11 +145,26 @@ impl Target {
     }
 
     fn operator(&self) -> Result<Operator> {
-        let file =
-            self.file.as_deref().or_else(|| USUAL_FILES.iter().map(Path::new).find(|file| file.is_file()));
-        let file =
-            file.ok_or_else(|| Error("no zoo.cfg was found; pass its path as an argument".to_owned()))?;
+        let file = match &self.file {
+            Some(file) => file,
+            None => usual_file()?,
+        };
         Ok(Operator { layout: layout(file)?, file: file.to_owned(), given_up: Default::default() })
+    }
+}
+
+/// Returns the one of the [`USUAL_FILES`] that exists.
+fn usual_file() -> Result<&'static Path> {
+    let mut seen = BTreeSet::new();
+    let is_new =
+        |file: &&str| Path::new(file).canonicalize().is_ok_and(|file| file.is_file() && seen.insert(file));
+    match Vec::from_iter(USUAL_FILES.into_iter().filter(is_new))[..] {
+        [] => Err(Error("no zoo.cfg was found; pass its path as an argument".to_owned())),
+        [file] => Ok(Path::new(file)),
+        ref files => Err(Error(format!(
+            "found {}; pass the path of the right one as an argument",
+            files.join(" and ")
+        ))),
     }
 }
 

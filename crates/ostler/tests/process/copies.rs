@@ -203,7 +203,7 @@ fn a_conflict_outlasts_silence_and_restarts_and_ends_with_evidence() {
     assert_eq!(znodes(&ensemble, 3), ["before"]);
     [3, 2, 1].into_iter().for_each(|id| ensemble.stop(id));
     let data = ensemble.data_dir(3);
-    assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
+    assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--accept-loss"]).status.success());
     ensemble.start(3);
     wait_for_refusal(&ensemble, 3, "waits for 1 more of the voters");
     (1..=2).for_each(|id| ensemble.start(id));

@@ -133,7 +133,7 @@ fn session_ids_do_not_repeat_after_a_restore_or_a_recovery() {
         ostler(&format!("snapshot restore {file} --into {into}")).unwrap();
     }
     assert!(std::process::Command::new("cp").args(["-a", &original, &recovered]).status().unwrap().success());
-    ostler(&format!("recover {recovered} --new-cluster --yes-i-know")).unwrap();
+    ostler(&format!("recover {recovered} --new-cluster --accept-loss")).unwrap();
 
     let ids = BTreeSet::from_iter(dirs.iter().map(|dir| {
         let server = Server::start(dir.path(), "");

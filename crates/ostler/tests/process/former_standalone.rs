@@ -86,7 +86,7 @@ fn a_recovered_server_serves_alone_only_without_the_lines_of_others() {
     let mut ensemble = Ensemble::new(3);
     run_standalone(&mut ensemble, 1, true);
     let data = ensemble.data_dir(1);
-    assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--yes-i-know"]).status.success());
+    assert!(run(&["recover", data.to_str().unwrap(), "--new-cluster", "--accept-loss"]).status.success());
     ensemble.back_up(1, &ensemble.data_dir(2));
     start_as_member(&mut ensemble, 1, true);
     wait_for_reason(&ensemble, 1, "To serve alone, remove the other servers' lines");

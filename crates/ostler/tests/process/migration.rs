@@ -178,13 +178,13 @@ fn an_export_to_zookeeper_requires_a_stopped_server() {
     let again = dir.path().join("again");
     let refused = migrate("import-zookeeper", &out, &again, &[]);
     assert!(text(&refused.stderr).contains("--log-dir"), "{}", text(&refused.stderr));
-    let report = json(&migrate("import-zookeeper", &out, &again, &["--ignore-gaps", "--json"]));
+    let report = json(&migrate("import-zookeeper", &out, &again, &["--accept-loss", "--json"]));
     assert_eq!(report["tree_digest"], exported["tree_digest"]);
     assert_eq!(report["tree_digest_matches"], true);
 }
 
 #[test]
-fn an_export_from_a_member_is_proven_by_a_majority_or_says_that_it_is_not() {
+fn an_export_from_a_member_is_proven_by_a_majority_or_refused() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
     let [one, two, three] = [1, 2, 3].map(|id| ensemble.data_dir(id));
@@ -215,7 +215,8 @@ fn an_export_from_a_member_is_proven_by_a_majority_or_says_that_it_is_not() {
     [2, 3].into_iter().for_each(|id| ensemble.kill(id));
     let [first, second] = [(&one, "first"), (&two, "second")].map(|(data, name)| save_check(data, name));
 
-    let stopped = export(&one, &[]);
+    assert!(refusal(export(&one, &[])).contains("--compare"));
+    let stopped = export(&one, &["--accept-loss"]);
     assert_eq!(json(&stopped)["completeness"], "unproven");
     assert!(text(&stopped.stderr).contains("--compare"), "{}", text(&stopped.stderr));
     assert!(refusal(export(&one, &["--compare", &second])).contains("second has a newer log"));

@@ -66,7 +66,6 @@ fn preserved_fields(subtree: &Subtree) -> Vec<(String, Option<Vec<u8>>, i32, i64
 async fn compare(client: &Client, before: &Subtree) {
     let after = subtree::read(client, "/app").await.unwrap();
     assert_eq!(preserved_fields(&after), preserved_fields(before));
-    assert!(!after.contains_key("/app/mine"));
     assert_eq!(client.get_acl("/app/locked").await.unwrap().0, only_read());
     let next = client.create("/app/queue/n-", b"", &open_acl(), SEQUENTIAL).await.unwrap();
     assert_eq!(next, "/app/queue/n-0000000005", "no number is given twice");
@@ -144,6 +143,7 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
         assert_eq!(client.exists(foreign, false).await.unwrap().unwrap().cversion, 0, "it was not used");
         assert_eq!(client.get_children("/zookeeper", false).await.unwrap().len(), 3, "nothing stays staged");
         compare(&client, &before).await;
+        assert!(client.exists("/app/mine", false).await.unwrap().is_none());
         assert_eq!(load(&client).await, written, "other writes stay");
         // A second restore only deletes the znode that was created since.
         let again = json(&put_back(&ensemble, 2, store.path(), &[&at[..], &["--delete-newer"]].concat()));
@@ -160,6 +160,7 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
     block_on(async {
         let client = new.client(1).await;
         compare(&client, &before).await;
+        assert!(client.exists("/app/mine", false).await.unwrap().is_some(), "its timeout has not passed");
         assert_eq!(load(&client).await, at_load, "nothing later is there");
     });
 }

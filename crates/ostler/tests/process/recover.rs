@@ -25,7 +25,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     });
     let directory = ensemble.data_dir(1);
     let data = directory.to_str().unwrap().to_owned();
-    let refused = recover(&data, &["--yes-i-know"]);
+    let refused = recover(&data, &["--accept-loss"]);
     assert_eq!(refused.status.code(), Some(3));
     assert!(text(&refused.stderr).contains("in use"), "{}", text(&refused.stderr));
     for id in [1, 2] {
@@ -36,7 +36,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     let asked = recover(&data, &[]);
     assert_eq!(asked.status.code(), Some(1), "the confirmation was not given");
     assert!(text(&asked.stdout).contains("LOST: every write"), "{}", text(&asked.stdout));
-    let done = recover(&data, &["--yes-i-know", "--json"]);
+    let done = recover(&data, &["--accept-loss", "--json"]);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
     let lines: Vec<Value> =
         text(&done.stdout).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -51,7 +51,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     block_on(async {
         let client = ensemble.client(1).await;
         assert_eq!(client.get_data("/kept", false).await.unwrap().0.unwrap(), b"v");
-        assert!(client.exists("/mine", false).await.unwrap().is_none(), "its session has ended");
+        assert!(client.exists("/mine", false).await.unwrap().is_some(), "its timeout has not passed");
         client.create("/new", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         let next = client.exists("/new", false).await.unwrap().unwrap().czxid;
         assert!((next.0 - token.0) >> 32 > 1_000, "the survivor may have missed elections: {token}, {next}");

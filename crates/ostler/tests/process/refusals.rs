@@ -104,7 +104,7 @@ fn log_corruption_is_refused_with_file_and_offset_and_check_reports_it() {
 
     // The suggested command recovers the records before the corruption.
     assert!(message.contains("ostler recover DATADIR --new-cluster"), "{message}");
-    let recovered = run(&["recover", data, "--new-cluster", "--yes-i-know", "--json"]);
+    let recovered = run(&["recover", data, "--new-cluster", "--accept-loss", "--json"]);
     assert_eq!(recovered.status.code(), Some(0), "{}", text(&recovered.stderr));
     let report: serde_json::Value =
         serde_json::from_str(text(&recovered.stdout).lines().next().unwrap()).unwrap();

@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
+use std::time::{Duration, Instant};
 
 use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
 
 use crate::ensemble::Ensemble;
-use crate::server::{Server, block_on, command, run, text, wait_for};
+use crate::server::{Server, block_on, command, run, text, until, wait_for};
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
 
@@ -107,7 +108,6 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
         client.sync("/").await.unwrap();
         let there = count(&client).await;
         assert!((acknowledged..=written).contains(&there), "{acknowledged} <= {there} <= {written}");
-        assert!(client.exists("/mine", false).await.unwrap().is_none());
         let options = ConnectOptions { resume: Some(session), ..ConnectOptions::default() };
         let back = Client::connect(new.address(2), &options).await;
         assert!(matches!(back, Err(ConnectError::SessionExpired)), "{back:?}");
@@ -115,6 +115,68 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
         let stat = client.exists(&znode(there), false).await.unwrap().unwrap();
         assert!(stat.czxid > seen, "{} is given twice", stat.czxid);
     });
+}
+
+#[test]
+fn a_restored_lock_stays_for_the_timeout_of_a_session_that_cannot_be_resumed() {
+    let (mut ensemble, dir) = (Ensemble::single(""), tempfile::tempdir().unwrap());
+    let (file, timeout) = (dir.path().join("backup.snap"), Duration::from_secs(8));
+    let session = block_on(async {
+        let holder = ensemble
+            .connect(1, ConnectOptions { session_timeout: timeout, ..ConnectOptions::default() })
+            .await;
+        holder.create("/lock", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
+        json(&begin_to_save(&ensemble, 1, &file).wait_with_output().unwrap());
+        holder.session().clone()
+    });
+    ensemble.kill(1);
+    ensemble.wipe(1);
+    json(&restore(&file, &ensemble.data_dir(1), &["--json"]));
+    let started = Instant::now();
+    ensemble.start(1);
+    block_on(async {
+        let rival = ensemble.client(1).await;
+        let options = ConnectOptions { resume: Some(session), ..ConnectOptions::default() };
+        let back = Client::connect(ensemble.address(1), &options).await;
+        assert!(matches!(back, Err(ConnectError::SessionExpired)), "{back:?}");
+        until("the lock's end", async || rival.exists("/lock", false).await.unwrap().is_none()).await;
+    });
+    assert!(started.elapsed() >= timeout, "{:?}", started.elapsed());
+}
+
+#[test]
+fn only_an_older_snapshot_of_the_same_cluster_is_replaced_by_default() {
+    let (mut ensemble, dir) = (Ensemble::single(""), tempfile::tempdir().unwrap());
+    let [file, notes] = ["backup.snap", "notes"].map(|name| dir.path().join(name));
+    std::fs::write(&notes, "text").unwrap();
+    let save = |ensemble: &Ensemble, file| begin_to_save(ensemble, 1, file).wait_with_output().unwrap();
+    for _ in 0..2 {
+        json(&save(&ensemble, &file));
+    }
+    let good = std::fs::read(&file).unwrap();
+    ensemble.kill(1);
+    ensemble.wipe(1);
+    ensemble.start(1);
+    ensemble.wait_for_mode(1, &["standalone"]);
+    for (file, cause) in [(&file, "another cluster"), (&notes, "not a snapshot")] {
+        let error = text(&save(&ensemble, file).stderr);
+        assert!(error.contains(cause) && error.contains("--overwrite"), "{error}");
+    }
+    assert_eq!(std::fs::read(&file).unwrap(), good);
+    let (server, login) = (ensemble.address(1).to_string(), ensemble.auth_file());
+    let [login, target] = [&login, &file].map(|path| path.to_str().unwrap());
+    json(&run(&[
+        "snapshot",
+        "save",
+        target,
+        "--overwrite",
+        "--json",
+        "--server",
+        &server,
+        "--auth-file",
+        login,
+    ]));
+    assert_ne!(std::fs::read(&file).unwrap(), good);
 }
 
 #[test]

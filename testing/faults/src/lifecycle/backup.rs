@@ -53,7 +53,7 @@ impl Operator {
                 let backup = self.backup_file(self.backup.expect("the step is skipped without a backup"));
                 self.site.run(&["snapshot", "restore", &backup, "--into", &data])?
             }
-            Source::Recover => self.site.run(&["recover", &data, "--new-cluster", "--yes-i-know"])?,
+            Source::Recover => self.site.run(&["recover", &data, "--new-cluster", "--accept-loss"])?,
         };
         self.site.faults.is_frozen = false;
         if output.succeeded {

@@ -7,9 +7,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
+use ostler_types::{AuthId, ErrorCode, SessionId, Stat, Xid, Zxid};
+use ostler_wire::keeper::{ANY_STAT, AnyWrite, Write as KeeperWrite, Writes};
 use ostler_wire::multi::{OpResult, WriteOp};
-use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
+use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, Response};
 
 use crate::handle::ServerHandle;
 use crate::http::{ApiError, Caller, Result};
@@ -86,12 +87,41 @@ impl Session {
         let Response::Multi { results } = self.change(&Request::Multi(operations), path)? else {
             return Ok(None);
         };
-        Ok(results.iter().enumerate().find_map(|(at, result)| match result {
-            OpResult::Error(code) if *code != 0 => {
-                Some((at, ErrorCode::from_code(*code).unwrap_or(ErrorCode::RuntimeInconsistency)))
-            }
-            _ => None,
-        }))
+        Ok(failure(&results))
+    }
+
+    /// Executes writes, each only if the transaction beside it has created the znode at its path. Returns their results, or the index and
+    /// the error of the write that has failed.
+    pub(super) fn change_same(
+        &mut self,
+        writes: Vec<(&str, Option<Zxid>, WriteOp<'_>)>,
+    ) -> Result<Result<Vec<OpResult>, (usize, ErrorCode)>> {
+        let (first, mut operations, mut owners) = (writes[0].0, Vec::new(), Vec::new());
+        for (at, (path, czxid, write)) in writes.into_iter().enumerate() {
+            let check = |czxid| KeeperWrite::CheckStat {
+                path: path.into(),
+                version: -1,
+                stat: Stat { czxid, ..ANY_STAT },
+            };
+            operations.extend(
+                czxid.map(check).map(AnyWrite::Keeper).into_iter().chain([AnyWrite::ZooKeeper(write)]),
+            );
+            owners.resize(operations.len(), at);
+        }
+        self.xid += 1;
+        let mut frame = Vec::new();
+        Writes::Multi(operations).encode(&mut frame);
+        // The xid follows the length.
+        frame[4..8].copy_from_slice(&self.xid.to_be_bytes());
+        let answer = self
+            .stream
+            .write_all(&frame)
+            .and_then(|()| self.reply(OpCode::Multi, Instant::now() + WRITE_TIMEOUT));
+        let answer = answer.map_err(ApiError::unknown)?.map_err(|code| ApiError::refused(code, first))?;
+        let Response::Multi { results } = answer else {
+            unreachable!("a multi is answered with its results")
+        };
+        Ok(failure(&results).map_or(Ok(results), |(at, code)| Err((owners[at], code))))
     }
 
     /// Sends a request and waits for its reply. The outer error is a transport failure, the inner error the server's.
@@ -102,6 +132,14 @@ impl Session {
     ) -> Result<Result<Response, ErrorCode>, std::io::Error> {
         self.xid += 1;
         self.send(request, Xid(self.xid))?;
+        self.reply(request.op(), deadline)
+    }
+
+    fn reply(
+        &mut self,
+        op: OpCode,
+        deadline: Instant,
+    ) -> Result<Result<Response, ErrorCode>, std::io::Error> {
         let broken = |why: &str| std::io::Error::new(ErrorKind::InvalidData, why.to_owned());
         loop {
             let frame = self.frame(deadline)?;
@@ -113,8 +151,7 @@ impl Session {
             if header.err != 0 {
                 return Ok(Err(ErrorCode::from_code(header.err).ok_or_else(|| broken("unknown error"))?));
             }
-            let response =
-                Response::decode(request.op(), body).map_err(|error| broken(&error.to_string()))?;
+            let response = Response::decode(op, body).map_err(|error| broken(&error.to_string()))?;
             return Ok(Ok(response));
         }
     }
@@ -158,6 +195,16 @@ impl Session {
         request.encode(xid, &mut frame);
         self.stream.write_all(&frame)
     }
+}
+
+/// Returns the index and the error of the operation that has made a multi fail.
+fn failure(results: &[OpResult]) -> Option<(usize, ErrorCode)> {
+    results.iter().enumerate().find_map(|(at, result)| match result {
+        OpResult::Error(code) if *code != 0 => {
+            Some((at, ErrorCode::from_code(*code).unwrap_or(ErrorCode::RuntimeInconsistency)))
+        }
+        _ => None,
+    })
 }
 
 impl Drop for Session {

@@ -45,7 +45,7 @@ pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<Api
     };
     if let Some(details) = &mut details {
         details.set_lag(member.lag());
-        if context.check(Need::Report(Some(Word::Conf)), caller).is_err() {
+        if context.check(Need::of(Word::Conf), caller).is_err() {
             details.hide_settings();
         }
     }

@@ -57,7 +57,11 @@ impl Cp {
         let mut progress = Progress::new();
         let mut copied = 0;
         for part in znodes.chunks(WINDOW) {
-            let contents = source.read(part).await?;
+            let contents = source.read(part).await.inspect_err(|_| {
+                if copied > 0 {
+                    eprintln!("the copy is incomplete: remove it with `deleteall {}`", self.to);
+                }
+            })?;
             for content in &contents {
                 numbers.add(&absolute(&content.path, &self.to), content.stat.as_ref());
             }

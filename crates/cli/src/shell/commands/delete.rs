@@ -20,8 +20,11 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        self.trailing.warn();
-        session.client()?.delete(&self.path, version(self.version)).await.at(&self.path)
+        session
+            .client()?
+            .delete(&self.path, version(self.version.or(self.trailing.last_version)))
+            .await
+            .at(&self.path)
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct DeleteQuota {
 impl DeleteQuota {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (client, path) = (quota::client(session)?, self.path.as_str());
-        let limits = quota::read_limits(&client, path).await?.ok_or_else(|| quota::none(path))?;
+        let (limits, version) = quota::read_limits(&client, path).await?.ok_or_else(|| quota::none(path))?;
         if self.count || self.bytes || self.count_hard_limit || self.bytes_hard_limit {
             let left = |limit: Option<i64>, goes: bool| limit.filter(|_| !goes);
             let limits = Quota {
@@ -38,10 +38,7 @@ impl DeleteQuota {
                 bytes_hard_limit: left(limits.bytes_hard_limit, self.bytes_hard_limit),
                 is_usage: false,
             };
-            client
-                .set_data(&quota::limits(path), limits.to_string().as_bytes(), Version::Any)
-                .await
-                .at(path)?;
+            client.set_data(&quota::limits(path), limits.to_string().as_bytes(), version).await.at(path)?;
             return Ok(());
         }
         for place in [quota::limits(path), quota::stats(path)] {

@@ -31,6 +31,9 @@ pub(crate) struct Export {
     file: Option<PathBuf>,
 }
 
+/// A client and its chroot.
+type Chrooted<'a> = (&'a Client, Option<String>);
+
 impl Export {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         // Fail early. The check is repeated when the file is renamed into place.
@@ -40,16 +43,17 @@ impl Export {
         let client = session.client()?;
         let subtree = Subtree::read(&client, &self.path, usize::MAX).await?.without_system_znodes();
         let (znodes, ephemerals) = contents::non_ephemeral(&subtree);
+        let source = (&client, session.chroot());
         match &self.file {
-            None => self.write(&client, &znodes, &mut session.out.text()).await?,
+            None => self.write(source, &znodes, &mut session.out.text()).await?,
             // A pipe or a device is written to, not replaced.
             Some(file) if file.exists() && !is_regular(file) => {
                 let failed = |source| Failure::File { path: file.clone(), source };
                 let mut opened = BufWriter::new(OpenOptions::new().write(true).open(file).map_err(failed)?);
-                self.write(&client, &znodes, &mut opened).await?;
+                self.write(source, &znodes, &mut opened).await?;
                 opened.flush().map_err(failed)?;
             }
-            Some(file) => self.write_file(&client, &znodes, file).await?,
+            Some(file) => self.write_file(source, &znodes, file).await?,
         }
         if ephemerals > 0 {
             eprintln!("ephemeral znodes skipped: {ephemerals}");
@@ -58,12 +62,12 @@ impl Export {
     }
 
     /// Writes the export to `file` atomically.
-    async fn write_file(&self, client: &Client, znodes: &[&Znode], file: &Path) -> Result<()> {
+    async fn write_file(&self, source: Chrooted<'_>, znodes: &[&Znode], file: &Path) -> Result<()> {
         let failed = |source| Failure::File { path: file.to_owned(), source };
         let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = directory.unwrap_or(Path::new("."));
         let mut written = BufWriter::new(tempfile::NamedTempFile::new_in(directory).map_err(failed)?);
-        self.write(client, znodes, &mut written).await?;
+        self.write(source, znodes, &mut written).await?;
         let written = written.into_inner().map_err(|error| failed(error.into_error()))?;
         written.as_file().sync_all().map_err(failed)?;
         let kept = if self.overwrite { written.persist(file) } else { written.persist_noclobber(file) };
@@ -73,11 +77,16 @@ impl Export {
         })
     }
 
-    async fn write(&self, client: &Client, znodes: &[&Znode], sink: &mut impl Write) -> Result<()> {
+    async fn write(
+        &self,
+        (client, chroot): Chrooted<'_>,
+        znodes: &[&Znode],
+        sink: &mut impl Write,
+    ) -> Result<()> {
         let mut progress = Progress::new();
         let mut written = 0;
         let mut source = contents::Source::new(client, &self.path);
-        dump::begin(sink, &self.path)?;
+        dump::begin(sink, &self.path, chroot)?;
         for part in znodes.chunks(WINDOW) {
             for content in source.read(part).await? {
                 dump::znode(sink, &content, self.stats)?;

@@ -28,9 +28,8 @@ pub(crate) struct Import {
     #[command(flatten)]
     counters: CounterArgs,
     file: PathBuf,
-    /// Destination of the exported root; missing parents are created
-    #[arg(default_value = "/")]
-    path: String,
+    /// Destination of the exported root; missing parents are created [default: the path that was exported]
+    path: Option<String>,
 }
 
 /// Copies what is read.
@@ -47,8 +46,10 @@ impl Import {
         // A pipe can be read only once, so it is copied while it is validated.
         let is_file = given.metadata().map_err(failed)?.is_file();
         let copy = (!is_file).then(tempfile::tempfile).transpose().map_err(failed)?;
-        let (total, numbers) = self.validate(&client, Tee { from: &given, to: copy.as_ref() }).await?;
-        if let Some((parent, _)) = self.path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) {
+        let reader = self.read(Tee { from: &given, to: copy.as_ref() })?;
+        let top = &self.destination(&reader, session.chroot())?;
+        let (total, numbers) = self.validate(&client, reader, top).await?;
+        if let Some((parent, _)) = top.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) {
             client.ensure_path(parent).await.at(parent)?;
         }
 
@@ -60,9 +61,9 @@ impl Import {
         loop {
             let content = self.next(&mut reader)?;
             let is_last = content.is_none();
-            part.extend(content.filter(|content| !self.keeps_top(content)));
+            part.extend(content.filter(|content| !self.keeps_root(top, content)));
             if part.len() == WINDOW || is_last {
-                contents::write(&client, &self.path, &part, self.overwrite).await?;
+                contents::write(&client, top, &part, self.overwrite).await?;
                 written += part.len();
                 part.clear();
                 progress.at(|| format!("{written} of {total} znodes imported"));
@@ -73,21 +74,40 @@ impl Import {
         }
     }
 
+    fn destination(&self, reader: &Reader<impl Read>, chroot: Option<String>) -> Result<String> {
+        let doubt = match &self.path {
+            Some(path) => return Ok(path.clone()),
+            None if reader.top.is_empty() => "the file does not say which path was exported",
+            None if self.overwrite && reader.chroot != chroot => "the file was exported under another chroot",
+            // An older file may come from a chroot, and not say so.
+            None if self.overwrite && reader.top == "/" && chroot.is_none() => {
+                "this would overwrite the root"
+            }
+            None => return Ok(reader.top.clone()),
+        };
+        Err(self.wrong(1, format!("{doubt}: give the destination after the file's name")))
+    }
+
     /// The root always exists, and is only modified with `--overwrite`.
-    fn keeps_top(&self, content: &Content) -> bool {
-        self.path == "/" && content.path == "/" && !self.overwrite
+    fn keeps_root(&self, top: &str, content: &Content) -> bool {
+        top == "/" && content.path == "/" && !self.overwrite
     }
 
     /// Returns the number of znodes, and the counters to advance.
-    async fn validate(&self, client: &Client, file: impl Read) -> Result<(usize, SequenceNumbers)> {
+    async fn validate(
+        &self,
+        client: &Client,
+        mut reader: Reader<impl Read>,
+        top: &str,
+    ) -> Result<(usize, SequenceNumbers)> {
         let mut numbers = SequenceNumbers::new(self.counters);
-        let (mut reader, mut check) = (self.read(file)?, ImportCheck::new(client, &self.file, &self.path));
+        let mut check = ImportCheck::new(client, &self.file, top);
         let (mut progress, mut total) = (Progress::new(), 0);
         while let Some(content) = self.next(&mut reader)? {
-            if !self.keeps_top(&content) {
+            if !self.keeps_root(top, &content) {
                 check.add(&content, reader.line).await?;
             }
-            numbers.add(&absolute(&content.path, &self.path), content.stat.as_ref());
+            numbers.add(&absolute(&content.path, top), content.stat.as_ref());
             total += 1;
             progress.at(|| format!("{total} znodes validated"));
         }

@@ -26,7 +26,7 @@ struct QuotaOutput<'a> {
 impl ListQuota {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (client, path) = (quota::client(session)?, self.path.as_str());
-        let limits = quota::read_limits(&client, path).await?.ok_or_else(|| quota::none(path))?;
+        let (limits, _) = quota::read_limits(&client, path).await?.ok_or_else(|| quota::none(path))?;
         let (usage, _) = client.get_data(&quota::stats(path)).await.at(path)?;
         Ok(session.out.show(&QuotaOutput { path, limits, usage: Quota::read(&usage) })?)
     }

@@ -1,24 +1,25 @@
 //! `mv`.
 
 use clap::Args;
-use ostler_client::{CreateMode, CreateOptions, Error, ErrorCode, Version};
+use ostler_client::{CreateMode, CreateOptions, Error, ErrorCode, Feature, Version};
 
 use crate::shell::contents::{self, Content};
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::sequence_numbers::{CounterArgs, SequenceNumbers};
 use crate::shell::session::Session;
-use crate::shell::subtree::{Subtree, absolute, relative};
+use crate::shell::subtree::{Subtree, absolute};
 
 /// Size limit for a move, which is a single request. Servers accept up to 1 MiB.
 const MAX_BYTES: usize = 1_000 << 10;
-/// Bytes of a create (25) and a delete (17) in a multi, without paths, data and ACL.
-const BYTES_PER_ZNODE: usize = 42;
-/// Bytes of a check, without its path.
-const BYTES_PER_CHECK: usize = 85;
+/// Bytes of the operations of a multi, without paths, data and ACL. A check of the version is as long as a delete.
+const BYTES_PER_CREATE: usize = 25;
+const BYTES_PER_DELETE: usize = 17;
+const BYTES_PER_STAT_CHECK: usize = 85;
 
 /// Move a subtree atomically
 ///
-/// The move is a single request, so it is limited to slightly less than 1 MiB. Ephemeral znodes cannot be moved.
+/// The move is a single request, so it is limited to slightly less than 1 MiB. Ephemeral znodes cannot be moved;
+/// container and TTL znodes become persistent.
 #[derive(Args, Debug)]
 pub(crate) struct Mv {
     #[command(flatten)]
@@ -41,18 +42,23 @@ impl Mv {
         }
         let znodes: Vec<_> = subtree.by_level().collect();
         let data_bytes = znodes.iter().map(|znode| usize::try_from(znode.stat.data_length).unwrap_or(0));
-        self.limit(data_bytes.sum::<usize>() + znodes.len() * BYTES_PER_ZNODE)?;
+        self.limit(data_bytes.sum::<usize>() + znodes.len() * BYTES_PER_CREATE)?;
         let contents = contents::Source::new(&client, from).read(&znodes).await?;
-        // The version of a delete would also match a znode that was created again with other data. Its parent's Stat from the
-        // listing shows that.
-        let checked = Vec::from_iter(znodes.iter().filter(|it| it.path == from || it.stat.num_children > 0));
+        // Each znode is checked, because a delete would not notice a new ACL, or another znode with the same version.
+        let has = async |feature| client.has_feature(feature).await.at(from);
+        let check = if has(Feature::CheckStat).await? { BYTES_PER_STAT_CHECK } else { BYTES_PER_DELETE };
         let [source, target] = [from, to].map(|path| session.path_there(path).len());
-        let check_bytes: usize =
-            checked.iter().map(|it| BYTES_PER_CHECK + source + relative(&it.path, from).len()).sum();
-        self.limit(
-            check_bytes
-                + contents.iter().map(|content| source + target + Self::bytes(content)).sum::<usize>(),
-        )?;
+        let bytes = |content: &Content| {
+            let (path, acl) = (content.path.len(), &content.acl);
+            let acl: usize = acl.iter().map(|acl| acl.id.scheme.len() + acl.id.id.len() + 12).sum();
+            BYTES_PER_CREATE + target + path + content.data.len() + acl + check + source + path
+        };
+        let bytes: usize = contents.iter().map(bytes).sum();
+        let deletes: usize =
+            contents.iter().map(|content| BYTES_PER_DELETE + source + content.path.len()).sum();
+        // One short operation can delete the subtree, but it needs the permission DELETE also on the leaves.
+        let is_whole = bytes + deletes > MAX_BYTES && has(Feature::RemoveRecursive).await?;
+        self.limit(if is_whole { bytes } else { bytes + deletes })?;
         let mut numbers = SequenceNumbers::new(self.counters);
         contents.iter().for_each(|content| numbers.add(&absolute(&content.path, to), content.stat.as_ref()));
         numbers.check()?;
@@ -63,21 +69,26 @@ impl Mv {
             multi = multi.create(&absolute(path, to), data, options);
         }
         let stat = |content: &Content| content.stat.expect("a server's znodes have stats");
-        for znode in &checked {
-            multi = multi.check_stat(&znode.path, znode.stat);
+        let sources =
+            Vec::from_iter(contents.iter().map(|content| (absolute(&content.path, from), stat(content))));
+        for (path, stat) in &sources {
+            multi = multi.check_unchanged_with_acl(path, stat);
         }
-        for content in contents.iter().rev() {
-            multi = multi.delete(&absolute(&content.path, from), Version::Exactly(stat(content).version));
-        }
+        multi = match is_whole {
+            true => multi.delete_subtree(from, u32::try_from(sources.len()).expect("the size is limited")),
+            false => sources
+                .iter()
+                .rev()
+                .fold(multi, |multi, (path, stat)| multi.delete(path, Version::Exactly(stat.version))),
+        };
         match multi.commit().await {
             Err(Error::Multi { index, code, .. }) if index < contents.len() => {
                 let path = absolute(&contents[index].path, to);
                 Err(contents::name_missing_parent(&client, Failure::Refused { code, path }).await)
             }
             Err(Error::Multi { index, code, .. }) => {
-                let deleted = contents.iter().rev().map(|content| absolute(&content.path, from));
-                let mut paths = checked.iter().map(|znode| znode.path.clone()).chain(deleted);
-                let path = paths.nth(index - contents.len()).unwrap_or_else(|| from.to_owned());
+                let mut paths = sources.iter().chain(sources.iter().rev().filter(|_| !is_whole));
+                let path = paths.nth(index - contents.len()).map_or(from, |(path, _)| path).to_owned();
                 Err(match code {
                     ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode => {
                         Failure::Message(format!("{path} was modified concurrently; nothing was moved"))
@@ -90,11 +101,6 @@ impl Mv {
                 numbers.advance(&client).await
             }
         }
-    }
-
-    fn bytes(content: &Content) -> usize {
-        let acl: usize = content.acl.iter().map(|acl| acl.id.scheme.len() + acl.id.id.len() + 12).sum();
-        2 * content.path.len() + content.data.len() + acl + BYTES_PER_ZNODE
     }
 
     fn limit(&self, bytes: usize) -> Result<()> {

@@ -1,22 +1,12 @@
-//! The last arguments of ZooKeeper 3.4's commands, as zkCli 3.9 treats them.
+//! The last arguments of ZooKeeper 3.4's commands.
 
 use clap::Args;
 
-// The version in `set PATH DATA VERSION` and similar forms, which zkCli ignores.
+// The version in `set PATH DATA VERSION` and similar forms, which stands for `-v`. zkCli ignores it, and overwrites.
 #[derive(Args, Debug)]
 pub(super) struct TrailingVersion {
-    #[arg(hide = true, value_name = "VERSION", allow_negative_numbers = true)]
-    ignored_version: Option<i32>,
-}
-
-impl TrailingVersion {
-    pub(super) fn warn(&self) {
-        if let Some(version) = self.ignored_version.filter(|&version| version != -1) {
-            eprintln!(
-                "warning: the last argument is ignored, as in zkCli; to check the version, use -v {version}"
-            );
-        }
-    }
+    #[arg(hide = true, value_name = "VERSION", allow_negative_numbers = true, conflicts_with = "version")]
+    pub(super) last_version: Option<i32>,
 }
 
 // The last word of `get PATH watch` and similar forms, which stands for `-w`.

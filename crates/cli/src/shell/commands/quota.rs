@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ostler_client::{Client, Error, ErrorCode};
+use ostler_client::{Client, Error, ErrorCode, Version};
 use serde::Serialize;
 
 use crate::shell::failure::{At, Failure, Result};
@@ -86,9 +86,11 @@ pub(super) fn client(session: &Session) -> Result<Client> {
 }
 
 /// The limits of `path`, if it has a quota.
-pub(super) async fn read_limits(client: &Client, path: &str) -> Result<Option<Quota>> {
+pub(super) async fn read_limits(client: &Client, path: &str) -> Result<Option<(Quota, Version)>> {
     match client.get_data(&limits(path)).await {
-        Ok((data, _)) => Ok(Some(Quota { is_usage: false, ..Quota::read(&data) })),
+        Ok((data, stat)) => {
+            Ok(Some((Quota { is_usage: false, ..Quota::read(&data) }, Version::Exactly(stat.version))))
+        }
         Err(Error::Server { code: ErrorCode::NoNode, .. }) => Ok(None),
         Err(error) => Err(error).at(path),
     }

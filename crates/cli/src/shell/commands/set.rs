@@ -31,7 +31,6 @@ pub(crate) struct Set {
 
 impl Set {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        self.trailing.warn();
         let data = match self.base64 {
             true => decode_base64(&self.data).map_err(Failure::Usage)?,
             false => self.data.clone().into_bytes(),
@@ -39,7 +38,10 @@ impl Set {
         let client = session.client()?;
         request_size::check_if_large(&client, &self.path, request_size::of_set(&self.path, data.len()))
             .await?;
-        let stat = client.set_data(&self.path, &data, version(self.version)).await.at(&self.path)?;
+        let stat = client
+            .set_data(&self.path, &data, version(self.version.or(self.trailing.last_version)))
+            .await
+            .at(&self.path)?;
         if self.stat {
             session.out.show(&StatOutput::from(stat))?;
         }

@@ -43,13 +43,15 @@ struct Visit {
 
 impl SetAcl {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        self.trailing.warn();
         let client = session.client()?;
         let stat = match self.recursive {
             true => self.set_subtree(&client).await?,
-            false => {
-                Some(client.set_acl(&self.path, &self.acl.0, version(self.version)).await.at(&self.path)?)
-            }
+            false => Some(
+                client
+                    .set_acl(&self.path, &self.acl.0, version(self.version.or(self.trailing.last_version)))
+                    .await
+                    .at(&self.path)?,
+            ),
         };
         Ok(stat.filter(|_| self.stat).map_or(Ok(()), |stat| session.out.show(&StatOutput::from(stat)))?)
     }
@@ -113,7 +115,7 @@ impl SetAcl {
     /// Sets one ACL. Lists the children before that and, if necessary, after it, because either ACL may forbid the listing.
     fn visit(&self, client: &Client, path: &str) -> impl Future<Output = Result<Visit, Error>> + use<> {
         let before = client.get_children(path);
-        let set = client.set_acl(path, &self.acl.0, version(self.version));
+        let set = client.set_acl(path, &self.acl.0, version(self.version.or(self.trailing.last_version)));
         let (client, path) = (client.clone(), path.to_owned());
         async move {
             let mut has_unknown_child = false;

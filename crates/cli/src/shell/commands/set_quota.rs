@@ -1,7 +1,7 @@
 //! `setquota`.
 
 use clap::Args;
-use ostler_client::{Client, CreateMode, ErrorCode, Version};
+use ostler_client::{Client, CreateMode, ErrorCode};
 use ostler_values::Unit;
 
 use super::quota::{self, Quota};
@@ -37,7 +37,7 @@ impl SetQuota {
         }
         reject_nested_quota(&client, path).await?;
         let before = quota::read_limits(&client, path).await?;
-        let old = before.unwrap_or_default();
+        let old = before.map(|(limits, _)| limits).unwrap_or_default();
         let limits = Quota {
             count: self.count.or(old.count),
             bytes: self.bytes.or(old.bytes),
@@ -46,8 +46,8 @@ impl SetQuota {
             is_usage: false,
         };
         let (place, data) = (quota::limits(path), limits.to_string());
-        if before.is_some() {
-            client.set_data(&place, data.as_bytes(), Version::Any).await.at(&place)?;
+        if let Some((_, version)) = before {
+            client.set_data(&place, data.as_bytes(), version).await.at(&place)?;
             return Ok(());
         }
         client.ensure_path(&quota::place(path)).await.at(path)?;

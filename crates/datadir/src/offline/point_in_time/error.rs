@@ -63,6 +63,11 @@ pub enum PastError {
         Nearest(*.nearest), Completeness::Unproven
     )]
     NotOnServer { zxid: Zxid, nearest: Option<Zxid> },
+    #[error(
+        "the store lacks the writes between {} and {}: use --zxid {zxid} for the state before them, or a later time",
+        Utc(*.from_ms), Utc(*.until_ms)
+    )]
+    InGap { zxid: Zxid, from_ms: i64, until_ms: i64 },
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(transparent)]

@@ -166,7 +166,15 @@ fn read_store(options: &PastOptions, excerpt: &mut Excerpt, progress: Tell<'_>) 
             let (saved, state) = archive.newest(at_ms, excerpt, progress)?;
             progress(format_args!("looking for the last entry before {}", Utc(at_ms)));
             let last = archive.last_before(saved.index, at_ms)?;
-            archive.replay_through(saved, state, last, excerpt, progress)
+            let past = archive.replay_through(saved, state, last, excerpt, progress)?;
+            match past.told.unknown_until_ms.filter(|_| at_ms > past.told.time_ms) {
+                Some(until_ms) => Err(PastError::InGap {
+                    zxid: past.state.last_zxid(),
+                    from_ms: past.told.time_ms,
+                    until_ms,
+                }),
+                None => Ok(past),
+            }
         }
         Moment::After(zxid) => archive.after(zxid, excerpt, progress),
     }
@@ -352,7 +360,7 @@ impl Archive {
         let state = Arc::into_inner(state).expect("the state has no other owner").into_inner();
         let index = state.applied_index().0;
         self.store.check_agreement(&self.contents, index)?;
-        // Informational only, so errors are ignored.
+        // A log that cannot be read from here on counts as a gap.
         let next_ms =
             self.entries(index + 1).map_while(Result::ok).find_map(|entry| time_of(&entry).ok().flatten());
         let later = self.contents.snapshots.iter().find(|saved| saved.index > index);

@@ -193,7 +193,9 @@ fn gaps_in_the_store_are_reported_and_worked_around() {
     put_log(store, 2, 2);
     put_log(store, 5, 5);
     put_snapshot(store, 4, None);
-    let told = read(store, Moment::At(time(3))).unwrap().told;
+    let error = read(store, Moment::At(time(3))).map(drop).unwrap_err().to_string();
+    assert!(error.contains(&format!("--zxid {}", zxid(2))), "{error}");
+    let told = read(store, Moment::After(zxid(2))).unwrap().told;
     assert_eq!((told.time_ms, told.next_ms), (time(2), None));
     assert_eq!(told.unknown_until_ms, Some(time(4)), "in whole seconds");
     assert!(told.to_string().contains("has a gap until"), "{told}");

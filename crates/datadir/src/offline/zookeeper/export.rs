@@ -28,7 +28,7 @@ pub struct ExportOptions {
     pub into: PathBuf,
     /// Data directories of other members, or their reports from `ostler check --json`.
     pub compare: Vec<PathBuf>,
-    /// Whether to export a directory that [is doubtful](Completeness::is_doubtful).
+    /// Whether to export a directory that may lack acknowledged writes.
     pub accept_loss: bool,
 }
 
@@ -79,7 +79,7 @@ pub fn export_zookeeper(options: &ExportOptions, progress: Tell<'_>) -> Result<E
         return Err(MigrationError::Compare(path.clone(), cause));
     }
     let completeness = source.completeness(&others);
-    if completeness.is_doubtful() && !accept_loss {
+    if completeness != Completeness::Proven && !accept_loss {
         return Err(MigrationError::Incomplete(data_dir.clone(), completeness));
     }
     let mut warnings = Vec::from_iter(source.lock_warning().map(str::to_owned));

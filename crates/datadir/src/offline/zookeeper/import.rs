@@ -33,7 +33,7 @@ pub struct ImportOptions {
     /// The new dataLogDir, if it is to be another directory.
     pub into_log_dir: Option<PathBuf>,
     /// Whether to continue although transactions are missing.
-    pub ignore_gaps: bool,
+    pub accept_loss: bool,
 }
 
 /// The source of imported data.
@@ -129,22 +129,36 @@ impl Source {
         }
     }
 
-    /// Whether the log has grown, or has another file. An idle server cannot be noticed this way.
-    fn was_written_since(&self, time: SystemTime) -> bool {
-        let last = match self {
+    fn last_log(&self) -> Option<&Path> {
+        match self {
             Source::ZooKeeper(files) => files.logs.last().map(|(_, path)| &**path),
             Source::Keeper(files) => files.logs.last().map(|(_, path)| &**path),
-        };
+        }
+    }
+
+    /// Whether a process that this one may inspect has the log open for writing.
+    fn has_writer(&self) -> bool {
+        let Some(log) = self.last_log().and_then(|path| path.canonicalize().ok()) else { return false };
+        let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
+        // The link of a descriptor has the permissions with which the file was opened.
+        entries("/proc".into()).flat_map(|process| entries(process.path().join("fd"))).any(|link| {
+            link.path().read_link().is_ok_and(|file| file == log)
+                && link.metadata().is_ok_and(|link| !link.permissions().readonly())
+        })
+    }
+
+    /// Whether the log has grown, or has another file. An idle server cannot be noticed this way.
+    fn was_written_since(&self, time: SystemTime) -> bool {
         let [_, log_dir] = self.dirs();
         std::iter::once(log_dir)
-            .chain(last)
+            .chain(self.last_log())
             .any(|path| path.metadata().and_then(|file| file.modified()).is_ok_and(|written| written > time))
     }
 
-    fn replay(&self, ignore_gaps: bool, progress: Tell<'_>) -> Result<Replayed, MigrationError> {
+    fn replay(&self, accept_loss: bool, progress: Tell<'_>) -> Result<Replayed, MigrationError> {
         match self {
-            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, &|_| true, progress),
-            Source::Keeper(files) => keeper::replay(files, ignore_gaps, progress),
+            Source::ZooKeeper(files) => replay::replay(files, accept_loss, &|_| true, progress),
+            Source::Keeper(files) => keeper::replay(files, accept_loss, progress),
         }
     }
 }
@@ -161,19 +175,23 @@ pub fn import_zookeeper(options: &ImportOptions, progress: Tell<'_>) -> Result<I
     }
     let target = NewData::begin(&options.into, into_log_dir)?;
     let (origin, began) = (source.origin(), SystemTime::now());
-    let mut replayed = source.replay(options.ignore_gaps, &mut *progress)?;
-    if source.was_written_since(began) {
-        replayed.notes.push(format!(
-            "{origin} is still running and wrote to its log during the import: this import is usable for a \
-             rehearsal, but lacks all later writes"
-        ));
-    }
-    if source.dirs().iter().any(|dir| dir.join(super::FENCE).exists()) {
-        replayed.notes.push(
-            "these files are fenced, because Ostler has taken them over before: they lack every write since then"
-                .to_owned(),
-        );
-    }
+    let running = || MigrationError::StillRunning(origin.to_string());
+    let mut notes = Vec::new();
+    let mut accept = |loss: Option<MigrationError>| match loss {
+        Some(loss) if !options.accept_loss => Err(loss),
+        loss => {
+            notes.extend(loss.map(|loss| format!("ignored: {loss}")));
+            Ok(())
+        }
+    };
+    accept(
+        source.dirs().iter().any(|dir| dir.join(super::FENCE).exists()).then_some(MigrationError::Fenced),
+    )?;
+    let has_writer = source.has_writer();
+    accept(has_writer.then(running))?;
+    let mut replayed = source.replay(options.accept_loss, &mut *progress)?;
+    accept((!has_writer && source.was_written_since(began)).then(running))?;
+    replayed.notes.extend(notes);
     fill(target, origin, replayed, options, progress)
 }
 

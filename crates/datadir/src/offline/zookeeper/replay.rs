@@ -39,11 +39,11 @@ pub(super) struct Replayed {
 /// Reads the newest intact snapshot and the log after it.
 pub(super) fn replay(
     files: &Files,
-    ignore_gaps: bool,
+    accept_loss: bool,
     memory: MemoryCheck<'_>,
     progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
-    let (mut replay, written_until) = Replay::begin(files, ignore_gaps, memory, progress)?;
+    let (mut replay, written_until) = Replay::begin(files, accept_loss, memory, progress)?;
     let zxid = replay.from;
     match files.logs.first() {
         // `snapshot.0` is the only snapshot until the first restart or `snapCount` transactions.
@@ -216,7 +216,7 @@ pub(super) struct Replay {
     from: Zxid,
     /// The last transaction that the log has, applied or not.
     log_end: Zxid,
-    ignore_gaps: bool,
+    accept_loss: bool,
     /// ZooKeeper's digest of the tree after the last transaction, if it kept digests.
     pub(super) digest: Option<u64>,
     pub(super) replayed: Replayed,
@@ -226,7 +226,7 @@ impl Replay {
     /// Loads the base state. Also returns the last transaction that may be in it.
     pub(super) fn begin(
         files: &Files,
-        ignore_gaps: bool,
+        accept_loss: bool,
         memory: MemoryCheck<'_>,
         progress: Tell<'_>,
     ) -> Result<(Replay, Option<TreeDigest>), MigrationError> {
@@ -235,7 +235,7 @@ impl Replay {
         let replay = Replay {
             from: zxid,
             log_end: Zxid::ZERO,
-            ignore_gaps,
+            accept_loss,
             digest: written_until.filter(|digest| digest.zxid == zxid).map(|digest| digest.digest),
             replayed: Replayed {
                 importer,
@@ -335,7 +335,7 @@ impl Replay {
 
     /// Returns the error for missing transactions, or records a note if gaps are ignored.
     fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
-        if !self.ignore_gaps {
+        if !self.accept_loss {
             return Err(error);
         }
         self.replayed.notes.push(format!("ignored: {error}"));

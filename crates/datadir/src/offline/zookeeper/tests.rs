@@ -37,12 +37,12 @@ fn copy(name: &str) -> TempDir {
 
 fn quiet(_: fmt::Arguments<'_>) {}
 
-fn read(dir: &Path, ignore_gaps: bool) -> Result<(State, replay::Replayed), MigrationError> {
+fn read(dir: &Path, accept_loss: bool) -> Result<(State, replay::Replayed), MigrationError> {
     let files = Files::find(dir, dir)?.expect("there are files");
-    let mut replayed = replay(&files, ignore_gaps, &|_| true, &mut quiet)?;
+    let mut replayed = replay(&files, accept_loss, &|_| true, &mut quiet)?;
     let importer = std::mem::replace(&mut replayed.importer, ostler_tree::Importer::new(0));
     // With gaps the digest is expected to differ.
-    assert!(ignore_gaps || replayed.digest_matches != Some(false));
+    assert!(accept_loss || replayed.digest_matches != Some(false));
     Ok((importer.finish(replayed.last)?.state, replayed))
 }
 
@@ -231,13 +231,17 @@ fn a_torn_end_is_normal_and_damage_before_it_is_not() {
 }
 
 fn import(from: &Path, into: &Path) -> Result<ImportReport, MigrationError> {
+    import_with(from, into, false)
+}
+
+fn import_with(from: &Path, into: &Path, accept_loss: bool) -> Result<ImportReport, MigrationError> {
     let options = ImportOptions {
         data_dir: from.to_owned(),
         log_dir: None,
         into: into.to_owned(),
         // Another path to the same directory.
         into_log_dir: Some(into.join("..").join(into.file_name().unwrap())),
-        ignore_gaps: false,
+        accept_loss,
     };
     import_zookeeper(&options, &mut quiet)
 }
@@ -311,21 +315,24 @@ fn no_server_starts_from_half_an_import() {
 }
 
 #[test]
-fn a_server_that_runs_is_noticed_by_what_it_writes() {
-    let root = copy("stopped");
-    let is_noted = |report: ImportReport| report.notes.iter().any(|note| note.contains("still running"));
-    assert!(!is_noted(import(root.path(), &root.path().join("one")).unwrap()));
-    let log = fs::File::options().append(true).open(root.path().join(VERSION_2).join("log.26")).unwrap();
-    log.set_modified(SystemTime::now() + Duration::from_secs(60)).unwrap();
-    assert!(is_noted(import(root.path(), &root.path().join("two")).unwrap()));
-}
-
-#[test]
-fn an_import_of_fenced_files_says_that_they_are_outdated() {
-    let root = copy("stopped");
-    write_fence(&root.path().join(VERSION_2)).unwrap();
-    let notes = import(root.path(), &root.path().join("new")).unwrap().notes;
-    assert!(notes.iter().any(|note| note.contains("fenced")), "{notes:?}");
+fn files_that_may_lack_writes_are_imported_only_if_the_loss_is_accepted() {
+    let refused = |root: &Path, cause: &str| {
+        let error = import(root, &root.join("new")).map(drop).unwrap_err().to_string();
+        assert!(error.contains(cause) && error.contains("--accept-loss"), "{error}");
+        let notes = import_with(root, &root.join("new"), true).unwrap().notes;
+        assert!(notes.iter().any(|note| note.contains(cause)), "{notes:?}");
+    };
+    let open_log =
+        |root: &Path| fs::File::options().append(true).open(root.join(VERSION_2).join("log.26")).unwrap();
+    let [written, fenced, idle] = ["stopped"; 3].map(copy);
+    open_log(written.path()).set_modified(SystemTime::now() + Duration::from_secs(60)).unwrap();
+    refused(written.path(), "still running");
+    write_fence(&fenced.path().join(VERSION_2)).unwrap();
+    refused(fenced.path(), "fenced");
+    if cfg!(target_os = "linux") {
+        let _log = open_log(idle.path());
+        refused(idle.path(), "still running");
+    }
 }
 
 #[test]
@@ -362,7 +369,7 @@ fn snapshots_and_logs_may_be_in_different_directories() {
         log_dir: None,
         into: dir("new"),
         into_log_dir: Some(dir("new-logs")),
-        ignore_gaps: false,
+        accept_loss: false,
     };
     assert!(matches!(import_zookeeper(&options, &mut quiet), Err(MigrationError::NoLog(_))));
     options.log_dir = Some(dir("logs"));

@@ -157,6 +157,43 @@ fn the_fence_of_a_presence_is_lost_although_a_rival_has_its_path() {
 }
 
 #[test]
+fn a_presence_does_not_write_to_the_znode_of_a_rival() {
+    let server = server();
+    block_on(async {
+        let (client, rival) = (connect(&server, options()).await, connect(&server, options()).await);
+        let mut presence = Presence::new(&client, "/here", "");
+        let fence = presence.announced().await.unwrap();
+        // The rival's request is sent first, and the update before its event arrives.
+        let replace = rival
+            .multi()
+            .delete("/here", Version::Any)
+            .create("/here", b"rival", CreateMode::Ephemeral)
+            .commit();
+        presence.set_data("late");
+        replace.await.unwrap();
+        fence.lost().await;
+        presence.withdraw().await;
+        assert_eq!(rival.get_data("/here").await.unwrap().0, b"rival");
+    });
+}
+
+#[test]
+fn a_consumer_whose_claim_was_deleted_does_not_finish_the_entry() {
+    let server = server();
+    block_on(async {
+        let client = connect(&server, options()).await;
+        let queue = Queue::new(&client, "/jobs");
+        queue.put(b"job").await.unwrap();
+        let first = queue.take().await.unwrap();
+        let claims = client.get_children("/jobs/taken").await.unwrap().0;
+        client.delete(&format!("/jobs/taken/{}", claims[0]), Version::Any).await.unwrap();
+        let second = queue.take().await.unwrap();
+        assert!(matches!(first.finish().await, Err(Error::Lost(Lost::Deleted))));
+        second.finish().await.unwrap();
+    });
+}
+
+#[test]
 fn a_barrier_holds_back_and_a_double_barrier_gathers() {
     const MEMBERS: usize = 8;
     let server = server();

@@ -141,10 +141,67 @@ fn mv_loses_no_concurrent_write() {
     {
         let tree = Tree::new(&["a old", "b"]);
         let outcome = tree.race("mv /t /u", &[(OpCode::Multi, "/u", script)]);
-        let named = if script.starts_with("delete") { "/t" } else { "/t/a" };
-        assert_eq!(outcome, (1, format!("{named} was modified concurrently; nothing was moved")));
+        assert_eq!(outcome, (1, "/t/a was modified concurrently; nothing was moved".to_owned()));
         assert_eq!(tree.run(&format!("get {path}; ls /")), "new\n[t, zookeeper]");
     }
+}
+
+#[test]
+fn mv_does_not_undo_a_concurrent_change_of_an_acl() {
+    let tree = Tree::new(&["a", "b"]);
+    let outcome = tree.race("mv /t /u", &[(OpCode::Multi, "/u", "setAcl /t/b world:anyone:r")]);
+    assert_eq!(outcome, (1, "/t/b was modified concurrently; nothing was moved".to_owned()));
+}
+
+#[test]
+fn an_acl_whose_hash_is_hidden_is_not_copied() {
+    let tree = Tree::new(&["a"]);
+    let (ann, admin) = ("addauth digest ann:secret", "addauth digest admin:secret");
+    tree.run(&format!("{ann}; setAcl /t/a auth::cdrw,digest:admin:fvr2cB/fjGeAiX8g1aGhUm3ZICk=:ra"));
+    for command in ["mv /t /u", "cp -r /t /u", "export /t {dir}/t.jsonl"] {
+        let output = tree.run(&format!("{ann}; {command}; ls /"));
+        assert!(output.contains("hides the password hash") && output.ends_with("[t, zookeeper]"), "{output}");
+    }
+    assert_eq!(tree.run(&format!("{admin}; mv /t /u")), "");
+    assert_eq!(tree.run(&format!("{ann}; ls /u/a")), "[]");
+    let masked =
+        r#"{"ostler_export":1,"top":"/v"} {"path":"/","data":"","acl":["digest:ann:x:r"]} {"znodes":1}"#;
+    std::fs::write(tree.dir.path().join("masked"), masked).unwrap();
+    assert!(tree.run("import {dir}/masked").contains("lacks its password hash"));
+}
+
+#[test]
+fn an_import_goes_to_the_exported_path_and_overwrites_no_ephemeral_znode() {
+    let tree = Tree::new(&["a old"]);
+    tree.run("create /a other; export /t {dir}/t.jsonl; set /t/a new");
+    assert_eq!(tree.run("import --overwrite {dir}/t.jsonl; get /t/a; get /a"), "old\nother");
+    let output = tree.run("delete /t/a; create -e /t/a held; import --overwrite {dir}/t.jsonl; get /t/a");
+    assert!(output.contains("/t/a is now ephemeral") && output.ends_with("held"), "{output}");
+}
+
+#[test]
+fn an_import_overwrites_the_root_only_if_it_is_named() {
+    let tree = Tree::new(&["a"]);
+    for (name, header, cause) in
+        [("old", "", "overwrite the root"), ("new", r#","chroot":"/t""#, "another chroot")]
+    {
+        let text = format!(
+            r#"{{"ostler_export":1,"top":"/"{header}}} {{"path":"/","data":"{name}"}} {{"znodes":1}}"#
+        );
+        std::fs::write(tree.dir.path().join(name), text).unwrap();
+        assert!(tree.run(&format!("import --overwrite {{dir}}/{name}")).contains(cause));
+        assert_eq!(tree.run(&format!("import --overwrite {{dir}}/{name} /t; get /t")), name);
+    }
+}
+
+#[test]
+fn a_version_after_the_other_arguments_is_checked() {
+    let tree = Tree::new(&["a old"]);
+    for command in ["set /t/a new 7", "setAcl /t/a world:anyone:c 7", "delete /t/a 7"] {
+        let output = tree.run(&format!("{command}; get /t/a"));
+        assert!(output.contains("version") && output.ends_with("\nold"), "{output}");
+    }
+    assert_eq!(tree.run("set /t/a new 0; get /t/a"), "new");
 }
 
 #[test]

@@ -170,3 +170,33 @@ fn access_control_lists_decide() {
     assert_eq!(changed.json, json!({ "path": "/mine", "version": 1 }), "{changed:?}");
     assert_eq!(world.get("znode?path=/mine", &[])["may"], json!(["read", "delete"]));
 }
+
+#[test]
+fn a_change_applies_only_to_the_znodes_that_were_shown() {
+    let world = World::new("");
+    let create =
+        |path: &str| assert_eq!(world.ask("POST", "znode", &[], &json!({ "path": path })).status, 201);
+    let czxid = || world.get("znode?path=/a", &[])["stat"]["czxid"].clone();
+    create("/a");
+    let shown = czxid();
+    world.ask("DELETE", "znode", &[], &json!({ "path": "/a" }));
+    create("/a");
+    let acl = json!([{ "scheme": "world", "id": "anyone", "perms": "cdrwa" }]);
+    for (method, target, mut body) in [
+        ("PUT", "znode", json!({ "path": "/a", "version": 0, "text": "x" })),
+        ("PUT", "znode/acl", json!({ "path": "/a", "version": 0, "acl": acl })),
+        ("DELETE", "znode", json!({ "path": "/a" })),
+    ] {
+        body["czxid"] = shown.clone();
+        assert_eq!(world.refusal(method, target, &[], &body), (409, "bad_version".to_owned()));
+        body["czxid"] = czxid();
+        assert_eq!(world.ask(method, target, &[], &body).status, 200, "{method} {target}");
+    }
+
+    ["/a", "/a/old"].into_iter().for_each(create);
+    let preview = || json!({ "path": "/a", "recursive": true, "zxid": world.get("znode/subtree?path=/a", &[])["zxid"] });
+    let shown = preview();
+    create("/a/old/new");
+    assert_eq!(world.refusal("DELETE", "znode", &[], &shown), (409, "subtree_changed".to_owned()));
+    assert_eq!(world.ask("DELETE", "znode", &[], &preview()).json["deleted"], 3);
+}

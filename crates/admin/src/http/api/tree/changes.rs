@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::StatusCode;
-use ostler_types::{CreateMode, ErrorCode};
-use ostler_wire::multi::WriteOp;
+use ostler_types::{CreateMode, ErrorCode, Zxid};
+use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
@@ -137,6 +137,33 @@ struct SetDataBody {
     text: Option<Option<String>>,
     base64: Option<String>,
     version: Option<i32>,
+    czxid: Option<HexZxid>,
+}
+
+/// A zxid as responses show it.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct HexZxid(Zxid);
+
+impl TryFrom<String> for HexZxid {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<HexZxid, &'static str> {
+        let number =
+            text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok()?.try_into().ok());
+        number.map(Zxid).map(HexZxid).ok_or("expected a zxid such as 0x1f")
+    }
+}
+
+/// Executes one write, if `czxid` has created the znode.
+fn change_same(
+    session: &mut Session,
+    path: &str,
+    HexZxid(czxid): HexZxid,
+    write: WriteOp<'_>,
+) -> Result<Option<OpResult>> {
+    let results = session.change_same(vec![(path, Some(czxid), write)])?;
+    Ok(results.map_err(|(_, code)| ApiError::refused(code, path))?.pop())
 }
 
 /// Distinguishes an explicit null from a missing field.
@@ -151,7 +178,7 @@ struct Changed<'a> {
 }
 
 pub(in super::super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let SetDataBody { path, text, base64, version } = call.body()?;
+    let SetDataBody { path, text, base64, version, czxid } = call.body()?;
     valid(&path)?;
     if text.is_none() && base64.is_none() {
         return Err(ApiError::bad_request(
@@ -161,10 +188,21 @@ pub(in super::super) fn set(call: &Call, caller: &Caller, context: &Context) -> 
     let data = bytes(text.flatten(), base64)?;
     check_size(data.as_deref(), context)?;
     let version = version.unwrap_or(ANY_VERSION);
-    let request = Request::SetData { path: (&*path).into(), data: data.as_deref(), version };
-    let version = match Session::open(caller, &context.server)?.change(&request, &path)? {
-        Response::Stat { stat } => stat.version,
-        _ => version,
+    let (mut session, data) = (Session::open(caller, &context.server)?, data.as_deref());
+    let version = match czxid {
+        Some(czxid) => match change_same(
+            &mut session,
+            &path,
+            czxid,
+            WriteOp::SetData { path: (&*path).into(), data, version },
+        )? {
+            Some(OpResult::SetData { stat }) => stat.version,
+            _ => version,
+        },
+        None => match session.change(&Request::SetData { path: (&*path).into(), data, version }, &path)? {
+            Response::Stat { stat } => stat.version,
+            _ => version,
+        },
     };
     ApiResponse::json(&Changed { path: &path, version })
 }
@@ -175,14 +213,22 @@ struct SetAclBody {
     path: String,
     acl: Vec<AclJson>,
     version: Option<i32>,
+    czxid: Option<HexZxid>,
 }
 
 pub(in super::super) fn set_acl(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let SetAclBody { path, acl, version } = call.body()?;
+    let SetAclBody { path, acl, version, czxid } = call.body()?;
     valid(&path)?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetAcl { path: (&*path).into(), acl: Some(entries(&acl)?), version };
-    let version = match Session::open(caller, &context.server)?.change(&request, &path)? {
+    // Opening the session has brought this server up to date. No multi can set an ACL, so the check is a step of its own.
+    let mut session = Session::open(caller, &context.server)?;
+    if let Some(HexZxid(czxid)) = czxid
+        && context.server.state.read()?.lookup(&path).is_some_and(|znode| znode.stat().czxid != czxid)
+    {
+        return Err(ApiError::refused(ErrorCode::BadVersion, &path));
+    }
+    let version = match session.change(&request, &path)? {
         Response::Stat { stat } => stat.aversion,
         _ => version,
     };
@@ -194,76 +240,98 @@ pub(in super::super) fn set_acl(call: &Call, caller: &Caller, context: &Context)
 struct DeleteBody {
     path: String,
     version: Option<i32>,
+    czxid: Option<HexZxid>,
     #[serde(default)]
     recursive: bool,
+    /// That of the preview.
+    zxid: Option<HexZxid>,
 }
 
 pub(in super::super) fn delete(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
-    let DeleteBody { path, version, recursive } = call.body()?;
+    let DeleteBody { path, version, czxid, recursive, zxid } = call.body()?;
     valid(&path)?;
-    match (recursive, version) {
-        (true, Some(_)) => Err(ApiError::bad_request("recursive and version are mutually exclusive")),
-        (true, None) => delete_all(&path, caller, context),
-        (false, version) => {
-            let version = version.unwrap_or(ANY_VERSION);
-            Session::open(caller, &context.server)?
-                .change(&Request::Delete { path: (&*path).into(), version }, &path)?;
-            ApiResponse::json(&json!({ "deleted": 1, "is_complete": true }))
-        }
+    if recursive && (version.is_some() || czxid.is_some()) {
+        return Err(ApiError::bad_request("recursive excludes version and czxid: use zxid"));
+    } else if recursive {
+        return delete_all(&path, zxid.map(|it| it.0), caller, context);
+    } else if zxid.is_some() {
+        return Err(ApiError::bad_request("zxid needs recursive: use czxid"));
     }
+    let (mut session, version) = (Session::open(caller, &context.server)?, version.unwrap_or(ANY_VERSION));
+    match czxid {
+        Some(czxid) => {
+            drop(change_same(&mut session, &path, czxid, WriteOp::Delete { path: (&*path).into(), version })?)
+        }
+        None => drop(session.change(&Request::Delete { path: (&*path).into(), version }, &path)?),
+    }
+    ApiResponse::json(&json!({ "deleted": 1, "is_complete": true }))
 }
 
-/// Deletes `top` and its descendants in batched transactions.
-fn delete_all(top: &str, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+/// Deletes `top` and its descendants in batched transactions. With `shown`, it deletes no znode that was created after that zxid.
+fn delete_all(top: &str, shown: Option<Zxid>, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     if top == "/" {
         return Err(ApiError::bad_request("/ cannot be deleted: delete its children instead"));
     }
-    let found = Subtree::walk(context, caller, top, subtree::MAX_ZNODES)?;
+    // Opening the session brings this server up to date.
     let mut session = Session::open(caller, &context.server)?;
+    let found = Subtree::walk(context, caller, top, subtree::MAX_ZNODES)?;
+    if shown.is_some_and(|shown| found.newest > shown) {
+        return Err(subtree_changed(top));
+    }
     let began = Instant::now();
     let (mut deleted, mut is_complete) = (0, found.is_complete());
-    for batch in batches(found.removable()) {
+    for batch in batches(found.removable().map(|(path, czxid)| (path, shown.and(czxid)))) {
         // Always delete at least one batch, so that repeating the request makes progress.
         if deleted > 0 && began.elapsed() > TIME_BUDGET {
             is_complete = false;
             break;
         }
-        deleted += delete_batch(&mut session, &batch)?;
+        deleted += delete_batch(&mut session, &batch).map_err(|error| match error.code {
+            "not_empty" | "bad_version" if shown.is_some() => subtree_changed(top),
+            _ => error,
+        })?;
     }
     ApiResponse::json(&json!({ "deleted": deleted, "is_complete": is_complete }))
 }
 
+fn subtree_changed(top: &str) -> ApiError {
+    let message = format!(
+        "{top} has new znodes since the preview. The deletion has stopped, and they were not deleted."
+    );
+    ApiError::new(
+        StatusCode::CONFLICT,
+        "subtree_changed",
+        message,
+        "Check the new preview, and confirm again.",
+    )
+}
+
+/// A path, and the transaction that must have created its znode.
+type Doomed<'p> = (&'p str, Option<Zxid>);
+
 /// Deletes a batch in one multi, or znode by znode if some were deleted concurrently. Returns the number deleted.
-fn delete_batch(session: &mut Session, batch: &[&str]) -> Result<usize> {
-    let all = batch.iter().map(|&path| WriteOp::Delete { path: path.into(), version: ANY_VERSION });
-    match session.multi(all.collect(), batch[0])? {
-        None => Ok(batch.len()),
-        Some((_, ErrorCode::NoNode)) => {
-            let mut deleted = 0;
-            for path in batch {
-                let request = Request::Delete { path: (*path).into(), version: ANY_VERSION };
-                match session.change(&request, path) {
-                    Ok(_) => deleted += 1,
-                    Err(error) if error.code == "no_node" => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            Ok(deleted)
-        }
-        Some((at, code)) => Err(ApiError::refused(code, batch[at])),
+fn delete_batch(session: &mut Session, batch: &[Doomed<'_>]) -> Result<usize> {
+    let all = batch
+        .iter()
+        .map(|&(path, czxid)| (path, czxid, WriteOp::Delete { path: path.into(), version: ANY_VERSION }));
+    match session.change_same(all.collect())? {
+        Ok(_) => Ok(batch.len()),
+        Err((_, ErrorCode::NoNode)) if batch.len() == 1 => Ok(0),
+        Err((_, ErrorCode::NoNode)) => batch.chunks(1).map(|one| delete_batch(session, one)).sum(),
+        Err((at, code)) => Err(ApiError::refused(code, batch[at].0)),
     }
 }
 
-fn batches<'p>(paths: impl Iterator<Item = &'p str>) -> impl Iterator<Item = Vec<&'p str>> {
-    let mut paths = paths.peekable();
+fn batches<'p>(znodes: impl Iterator<Item = Doomed<'p>>) -> impl Iterator<Item = Vec<Doomed<'p>>> {
+    let mut znodes = znodes.peekable();
     std::iter::from_fn(move || {
-        let mut batch = vec![paths.next()?];
-        let mut bytes = batch[0].len();
+        let mut batch = vec![znodes.next()?];
+        let mut bytes = batch[0].0.len();
         while batch.len() < BATCH
-            && let Some(path) = paths.next_if(|path| bytes + path.len() <= BATCH_BYTES)
+            && let Some(znode) = znodes.next_if(|(path, _)| bytes + path.len() <= BATCH_BYTES)
         {
-            bytes += path.len();
-            batch.push(path);
+            bytes += znode.0.len();
+            batch.push(znode);
         }
         Some(batch)
     })

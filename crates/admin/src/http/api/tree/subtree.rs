@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use ostler_runtime::limits::memory::Permit;
 use ostler_tree::{Names, Owner, Selection, View, ZnodeKey};
-use ostler_types::{Perms, SessionId};
+use ostler_types::{Perms, SessionId, Zxid};
 use serde::Serialize;
 
 use super::{child, children, readable};
@@ -25,6 +25,12 @@ const EXAMPLES: usize = 10;
 pub(super) struct Subtree {
     /// Visited paths in pre-order: each znode precedes its descendants.
     pub(super) paths: Vec<String>,
+    /// The transactions that have created them. Only a caller who may read a znode can check that.
+    created_by: Vec<Option<Zxid>>,
+    /// The last transaction that has created one of them.
+    pub(super) newest: Zxid,
+    /// The state that was walked.
+    zxid: Zxid,
     bytes: u64,
     ephemerals: u64,
     sessions: BTreeSet<SessionId>,
@@ -37,6 +43,7 @@ impl Subtree {
     pub(super) fn walk(context: &Context, caller: &Caller, top: &str, limit: usize) -> Result<Subtree> {
         let mut found = Subtree::default();
         let (permit, tree) = (context.server.permit(), context.server.state.pin()?);
+        found.zxid = tree.read(|view| view.zxid())?;
         let mut memory = permit.take_up_to(MAX_BYTES) as usize;
         let mut left = vec![(top.to_owned(), tree.read(|view| readable(view, top, caller))??)];
         while found.paths.len() < limit
@@ -69,7 +76,11 @@ impl Subtree {
 
     /// Adds a znode to the totals, and returns whether it has children. An unreadable znode counts as an empty leaf.
     fn count(&mut self, view: &View<'_>, znode: ZnodeKey, caller: &Caller) -> bool {
-        if !view.allows(znode, Perms::READ, &caller.identities) {
+        let (czxid, is_readable) =
+            (view.stat(znode).czxid, view.allows(znode, Perms::READ, &caller.identities));
+        self.newest = self.newest.max(czxid);
+        self.created_by.push(is_readable.then_some(czxid));
+        if !is_readable {
             return false;
         }
         self.bytes += view.data(znode).unwrap_or_default().len() as u64;
@@ -94,14 +105,16 @@ impl Subtree {
     }
 
     /// Returns the paths that can be deleted, children before their parents.
-    pub(super) fn removable(&self) -> impl Iterator<Item = &str> {
-        self.paths.iter().rev().map(String::as_str).filter(|path| !self.unfinished.contains(*path))
+    pub(super) fn removable(&self) -> impl Iterator<Item = (&str, Option<Zxid>)> {
+        let all = self.paths.iter().map(String::as_str).zip(self.created_by.iter().copied());
+        all.rev().filter(|(path, _)| !self.unfinished.contains(*path))
     }
 }
 
 #[derive(Serialize)]
 struct Preview<'a> {
     path: &'a str,
+    zxid: String,
     znodes: usize,
     bytes: u64,
     ephemerals: u64,
@@ -117,6 +130,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
     let found = Subtree::walk(context, caller, &path, MAX_ZNODES)?;
     ApiResponse::json(&Preview {
         path: &path,
+        zxid: found.zxid.to_string(),
         znodes: found.paths.len(),
         bytes: found.bytes,
         ephemerals: found.ephemerals,

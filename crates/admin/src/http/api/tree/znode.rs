@@ -25,9 +25,17 @@ struct Znode {
     #[serde(skip_serializing_if = "Option::is_none")]
     stat: Option<StatJson>,
     acl: Vec<AclJson>,
+    /// The conditions for a change of the ACL, which a caller may make without reading the Stat.
+    acl_condition: AclCondition,
     #[serde(skip_serializing_if = "Option::is_none")]
     quota: Option<QuotaJson>,
     may: Vec<&'static str>,
+}
+
+#[derive(Serialize)]
+struct AclCondition {
+    version: i32,
+    czxid: String,
 }
 
 /// The data of a znode, possibly truncated.
@@ -175,6 +183,7 @@ pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> 
         data,
         stat: is_readable.then(|| znode.stat().into()),
         acl: state.acl_shown_to(&znode, &caller.identities).iter().map(AclJson::of).collect(),
+        acl_condition: AclCondition { version: znode.stat().aversion, czxid: znode.stat().czxid.to_string() },
         quota: state.quota_of(&path).filter(|quota| may_read_quota(&state, quota, caller)).map(QuotaJson::of),
         may,
         path: path.clone(),

@@ -23,7 +23,7 @@ const PASSWORD: [u8; 16] = [0; 16];
 /// restart. The files do not show which of the last entries were committed.
 pub(in crate::offline::zookeeper) fn replay(
     files: &KeeperFiles,
-    ignore_gaps: bool,
+    accept_loss: bool,
     progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
     let mut notes = Vec::new();
@@ -36,7 +36,7 @@ pub(in crate::offline::zookeeper) fn replay(
         // Fallback if the log has no request with a timestamp.
         time_ms: clock::wall_ms(),
         entries: 0,
-        ignore_gaps,
+        accept_loss,
         notes,
     };
     if logs.is_empty() && position.index > 0 {
@@ -161,7 +161,7 @@ struct Replay {
     time_ms: i64,
     /// Entries that were applied.
     entries: u64,
-    ignore_gaps: bool,
+    accept_loss: bool,
     notes: Vec<String>,
 }
 
@@ -204,7 +204,7 @@ impl Replay {
 
     /// Returns the error for missing entries, or records a note if gaps are ignored.
     fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
-        if !self.ignore_gaps {
+        if !self.accept_loss {
             return Err(error);
         }
         self.notes.push(format!("ignored: {error}"));

@@ -27,10 +27,10 @@ fn copy() -> TempDir {
     copy
 }
 
-fn read(dir: &TempDir, ignore_gaps: bool) -> Result<(State, Vec<String>), MigrationError> {
+fn read(dir: &TempDir, accept_loss: bool) -> Result<(State, Vec<String>), MigrationError> {
     let files = KeeperFiles::find(dir.path(), dir.path())?.expect("there are files");
-    let replayed = replay(&files, ignore_gaps, &mut |_| {})?;
-    assert!(ignore_gaps || replayed.digest_matches == Some(true));
+    let replayed = replay(&files, accept_loss, &mut |_| {})?;
+    assert!(accept_loss || replayed.digest_matches == Some(true));
     Ok((replayed.importer.finish(replayed.last)?.state, replayed.notes))
 }
 
@@ -88,7 +88,7 @@ fn import(from: &Path, into: PathBuf) -> Result<ImportReport, MigrationError> {
         log_dir: None,
         into,
         into_log_dir: None,
-        ignore_gaps: false,
+        accept_loss: false,
     };
     import_zookeeper(&options, &mut |_| {})
 }

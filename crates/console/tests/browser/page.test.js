@@ -483,7 +483,7 @@ test("an edit does not overwrite a concurrent change", async () => {
   await page.locator("pre.data", { hasText: "theirs" }).waitFor();
   await page.getByRole("button", { name: "Review changes" }).click();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("modified concurrently").waitFor();
+  await page.getByText("Another client has changed or replaced this znode.").waitFor();
   await page.getByRole("button", { name: "Back" }).click();
   assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "mine", "the input is preserved");
   assert.equal(String(node.data), "theirs");

@@ -131,13 +131,15 @@ def run_check(name: str, arguments: list[str], environment: dict[str, str], log:
         return outcomes.Case(name, outcomes.FAILED, f"not done after {LIMIT_S} s")
     log.write(f"== {name}\n{done.stdout}")
     log.flush()
-    if done.returncode == 0 or (name.endswith(".check-cli") and has_upgrade_steps(done.stdout)):
+    if done.returncode == 0 or (name.endswith((".check-cli", ".check-http")) and has_upgrade_steps(done.stdout)):
         return outcomes.Case(name, outcomes.PASSED)
     return outcomes.Case(name, outcomes.FAILED, done.stdout[-2000:])
 
 
 def has_upgrade_steps(output: str) -> bool:
-    """Whether `check-cli` has run to its end, and the changelog's upgrade notes name each command or option that it misses."""
+    """Whether a check has run to its end, and the changelog's upgrade notes name each command, option or field that it misses."""
     *gone, summary = output.splitlines() or [""]
-    notes = "".join(re.findall(r"^### Upgrade$(.*?)^#", (toolchain.REPOSITORY / "CHANGELOG.md").read_text(), re.MULTILINE | re.DOTALL))
-    return summary.endswith(" are there") and all(f"`{line.removeprefix('gone: ostler ')}`" in notes for line in gone)
+    changelog = (toolchain.REPOSITORY / "CHANGELOG.md").read_text()
+    notes = "".join(re.findall(r"^### Upgrade$(.*?)^#", changelog, re.MULTILINE | re.DOTALL))
+    names = [re.fullmatch(r"gone: (?:ostler (.+)|.+ \.(\S+):\w+)", line) for line in gone]
+    return " are there" in summary and bool(names) and all(name and f"`{name[1] or name[2]}`" in notes for name in names)

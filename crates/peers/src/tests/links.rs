@@ -152,7 +152,6 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
     two.peers.listen_also(vec![at(two.address().port()), at(ports[0])]);
     log.wait("still listening on the previous address");
     two.peers.set_members("server.2=moved".to_owned());
-    one.peers.set_targets(vec![target(2, moved)]);
     assert_eq!(one.send(&two, b"x"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["x"]);
     assert!(!one.passed.iter().any(|event| matches!(event, PeerEvent::Down { .. })));

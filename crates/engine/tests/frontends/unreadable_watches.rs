@@ -186,31 +186,3 @@ fn a_replay_does_not_show_whether_it_has_passed_a_withheld_event() {
         assert_eq!(passed, not_passed, "proxy: {is_proxy}");
     }
 }
-
-#[test]
-fn the_replay_of_a_recursive_watch_shows_no_name_that_is_hidden_by_now() {
-    let (mut world, owner) = world();
-    let position = world.position();
-    for path in ["/a/kept", "/a/gone", "/a/readable", "/open"] {
-        world.must(owner, &create(path, 0));
-    }
-    world.must(owner, &Request::Delete { path: "/a/gone".into(), version: -1 });
-    let entry = Acl { perms: Perms::ALL, id: digest_auth_id("ann:password") };
-    for path in ["/a", "/a/kept"] {
-        world.must(
-            owner,
-            &Request::SetAcl { path: path.into(), acl: Some(vec![AclEntry::from(&entry)]), version: -1 },
-        );
-    }
-    let peer = world.connect(1, TIMEOUT_MS).peer;
-    let one_shot = SetWatches { relative_zxid: position, data: vec![], exist: vec![], child: vec![] };
-    world.call(peer, 1, &step(ReplayStep::From(position)));
-    world.call(
-        peer,
-        2,
-        &Request::SetWatches2 { one_shot, persistent: vec![], persistent_recursive: vec!["/".into()] },
-    );
-    let mut events = shown(&world.call(peer, 3, &step(ReplayStep::End)));
-    events.retain(|frame| frame.starts_with("Node"));
-    assert_eq!(events, ["NodeCreated /open"]);
-}

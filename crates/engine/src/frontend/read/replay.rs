@@ -1,7 +1,7 @@
 //! Performs the steps of a replay, which a client requests as reads of virtual znodes. `extensions::proxied::replay` has the rules.
 
 use ostler_tree::{ChangeKind, Pin};
-use ostler_types::{ErrorCode, Stat, WatcherKind, Zxid};
+use ostler_types::{ErrorCode, Stat, Zxid};
 use ostler_wire::replay::ReplayStep;
 use ostler_wire::{OpCode, ReplyWriter};
 
@@ -107,19 +107,10 @@ impl Frontend {
             }
             self.history_budget.spend(transaction.changes().len());
             for change in transaction.changes() {
-                let ChangeKind::Event(kind) = change.kind else { continue };
-                let is_named = self.watches.holds(id, change.path, WatcherKind::Any);
-                if !self.watches.trigger_for(id, kind, change.path) {
-                    continue;
-                }
-                self.watching_changed();
-                // Any client can set a recursive watch and replay the past, so it must not find names that are hidden by now.
-                let mut ancestors = change.path.rmatch_indices('/').map(|(at, _)| &change.path[..at.max(1)]);
-                let leads_there = |top| {
-                    self.watches.holds(id, top, WatcherKind::PersistentRecursive)
-                        && state.may_reach(top, change.path, &self.connections[id].auth)
-                };
-                if is_named || ancestors.any(leads_there) {
+                if let ChangeKind::Event(kind) = change.kind
+                    && self.watches.trigger_for(id, kind, change.path)
+                {
+                    self.watching_changed();
                     let event =
                         Event { zxid: transaction.zxid, kind, path: change.path, acl: Some(change.acl) };
                     self.send_event(id, event, state, now);

@@ -136,7 +136,11 @@ cases.auth_survives_reconnect = async (root) => {
     const again = c.once('connected');
     await control('cut');
     await again;
-    await retry(() => c.setData(`${root}/mine`, Buffer.from('x')));
+    await retry(async () => {
+        // The package sends its login after the requests that were made without a connection.
+        if (c.raw.getState() !== zookeeper.State.SYNC_CONNECTED) await c.once('connected');
+        await c.setData(`${root}/mine`, Buffer.from('x'));
+    });
 };
 
 cases.auth_failure_ends_the_client = async () => {

@@ -443,10 +443,15 @@ class OtherImages(Starts):
             "ZOOKEEPER_SSL_KEYSTORE_PASSWORD": "secret",
             "ZK_REPLICAS": "3",
             "KAFKA_OPTS": "-Xmx1g -Dzookeeper.4lw.commands.whitelist=*",
-            "EXTRA_ARGS": "-Djava.security.auth.login.config=/jaas.conf",
         }
         self.not_served(*(f"{name} configures another image" for name in variables), **variables)
         self.served(ZOO_IGNORE=",".join(variables), **variables)
+
+    def test_a_restriction_in_their_options_is_refused_unless_it_is_ignored(self):
+        logins = {"EXTRA_ARGS": "-Xmx1g\n-Djava.security.auth.login.config=/jaas.conf"}
+        self.files("data/ostler/identity")
+        self.not_served("EXTRA_ARGS sets java.security.auth.login.config", **logins)
+        self.served(ZOO_IGNORE="EXTRA_ARGS", **logins)
 
     def test_those_that_ask_for_what_is_the_case_are_accepted(self):
         self.served(ZOOKEEPER_CLIENT_PORT="2181", ZOOKEEPER_TICK_TIME="2000", ZOOKEEPER_SERVER_ID="1", KAFKA_HEAP_OPTS="-Xmx1g")

@@ -11,6 +11,14 @@ is_set() { eval "[ -n \"\${$1:-}\" ]"; }
 # Whether ZOO_IGNORE has this variable or path.
 is_ignored() { case ",$(printf '%s' "${ZOO_IGNORE:-}" | sed 's/ *, */,/g')," in *",$1,"*) return 0 ;; *) return 1 ;; esac; }
 
+# The server itself refuses a restriction in a variable that it does not read.
+for name in $(env | sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\1/p'); do
+    case $name in JVMFLAGS | SERVER_JVMFLAGS | OSTLER_* | JAVA_TOOL_OPTIONS | JDK_JAVA_OPTIONS | _JAVA_OPTIONS) continue ;; esac
+    if [ -n "${ZOO_IGNORE:-}" ] && is_ignored "$name"; then
+        case $(value_of "$name") in *-D*) unset "$name" ;; esac
+    fi
+done
+
 # Kubernetes describes each service to each container, and Docker each link. One named zoo or zookeeper gives such variables.
 is_link_of_a_service() {
     case $1 in

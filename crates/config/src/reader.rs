@@ -379,7 +379,7 @@ impl<'a> Reader<'a> {
     /// is not turned off by a value that may mean the opposite.
     pub(crate) fn system_switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
-        if table::is_restriction(name) && !["no", "off", "0"].contains(&&*value.to_ascii_lowercase()) {
+        if table::is_restriction(name) && table::meaning(&value) != "false" {
             return self.switch(name);
         }
         boolean::parse(&value).unwrap_or_else(|_| {

@@ -1325,13 +1325,9 @@ impl Core {
         now: MonoTime,
     ) -> bool {
         let health = self.service_view(now);
-        let Some(succession) = self.service.succession(&health, view!(self)) else { return false };
-        let best = succession.best(succession.candidates().filter(|it| is_eligible(it.server, it.node)));
-        let Some(best) = best.filter(|_| self.placement.may_start_transfer(&self.replicator)) else {
-            return false;
-        };
-        self.placement.transfer(best.node, reason, &mut self.replicator, now);
-        true
+        self.service.succession(&health, view!(self)).is_some_and(|succession| {
+            self.placement.transfer_among(&succession, is_eligible, reason, &mut self.replicator, now)
+        })
     }
 
     fn membership_applied(&mut self) {

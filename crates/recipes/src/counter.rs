@@ -115,7 +115,7 @@ impl Counter {
         Ok(self.read_versioned().await?.map_or(0, |(value, _)| value))
     }
 
-    /// The value and the znode's version; `None` if there is no znode.
+    /// The value and the znode's Stat; `None` if there is no znode.
     async fn read_versioned(&self) -> Result<Option<(i64, Stat)>, Error> {
         match retried(|| self.client.get_data(&self.path)).await {
             Ok((data, stat)) => match self.format.read(&data) {

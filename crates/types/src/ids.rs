@@ -56,6 +56,11 @@ impl Zxid {
     /// The zxid of an empty tree.
     pub const ZERO: Zxid = Zxid(0);
 
+    /// Parses hexadecimal digits, without a prefix or a sign.
+    pub fn from_hex(digits: &str) -> Option<Zxid> {
+        i64::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with(['+', '-'])).map(Zxid)
+    }
+
     /// The zxid of the next transaction. A full counter carries into the epoch.
     pub fn next(self) -> Zxid {
         Zxid(self.0 + 1)

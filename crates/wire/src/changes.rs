@@ -46,7 +46,7 @@ impl Cursor {
     pub fn parse(text: &str) -> Option<Cursor> {
         let number = |digits: &str| u64::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'));
         let mut parts = text.strip_prefix("0x")?.split('-');
-        let zxid = Zxid(number(parts.next()?)?.try_into().ok()?);
+        let zxid = Zxid::from_hex(parts.next()?)?;
         let Some(skipped) = parts.next() else { return Some(Cursor::Past(zxid)) };
         let (skipped, process) = (number(skipped)?.try_into().ok()?, number(parts.next()?)?);
         (parts.next().is_none() && zxid > Zxid::ZERO).then_some(Cursor::Within { zxid, skipped, process })

@@ -33,14 +33,13 @@ impl ReplayStep {
     /// Returns the step that a path names.
     pub fn parse(path: &str) -> Option<ReplayStep> {
         let name = path.strip_prefix(PREFIX)?;
-        let zxid = |digits| i64::from_str_radix(digits, 16).ok().filter(|&zxid| zxid >= 0).map(Zxid);
         Some(match name.split_once('/') {
             None if name == "progress" => ReplayStep::Progress,
             None if name == "writes" => ReplayStep::Writes,
             None if name == "end" => ReplayStep::End,
-            Some(("from", digits)) => ReplayStep::From(zxid(digits)?),
-            Some(("before", digits)) => ReplayStep::Before(zxid(digits)?),
-            Some(("write", digits)) => ReplayStep::Write(zxid(digits)?),
+            Some(("from", digits)) => ReplayStep::From(Zxid::from_hex(digits)?),
+            Some(("before", digits)) => ReplayStep::Before(Zxid::from_hex(digits)?),
+            Some(("write", digits)) => ReplayStep::Write(Zxid::from_hex(digits)?),
             _ => return None,
         })
     }

@@ -25,7 +25,7 @@ impl Ensemble {
             let mut read = || {
                 let (key, value) = line.split_once('=')?;
                 if key == "version" {
-                    version = Zxid(i64::from_str_radix(value, 16).ok()?);
+                    version = Zxid::from_hex(value)?;
                 } else {
                     servers.insert(key.strip_prefix("server.")?.parse().ok()?, ServerSpec::parse(value)?);
                 }

@@ -170,29 +170,20 @@ impl Session {
         }
     }
 
-    /// Whether the connection string has a chroot.
-    pub(super) fn has_chroot(&self) -> bool {
-        self.servers.parse::<ConnectString>().is_ok_and(|string| string.chroot != Default::default())
-    }
-
+    /// Returns the chroot of the connection string, if it has one.
     pub(super) fn chroot(&self) -> Option<String> {
-        self.has_chroot().then(|| self.root())
-    }
-
-    /// Returns the chroot path.
-    fn root(&self) -> String {
-        let string = self.servers.parse::<ConnectString>();
-        string.map_or_else(|_| String::new(), |string| string.chroot.to_string())
+        let chroot = self.servers.parse::<ConnectString>().ok()?.chroot;
+        (chroot != Default::default()).then(|| chroot.to_string())
     }
 
     /// Converts a server-side path into a chroot-relative path.
     pub(super) fn path_here<'p>(&self, path: &'p str) -> &'p str {
-        relative(path, &self.root())
+        relative(path, &self.chroot().unwrap_or_default())
     }
 
     /// Converts a chroot-relative path into a server-side path.
     pub(super) fn path_there(&self, path: &str) -> String {
-        absolute(path, &self.root())
+        absolute(path, &self.chroot().unwrap_or_default())
     }
 
     /// Rejects bulk deletion of session records, because deleting a record kills its session.

@@ -238,17 +238,16 @@ async fn versions_if_unchanged(client: &Client, steps: &[Step<'_>]) -> Result<Ve
     let differs = |found: &Stat, stat: &Stat| {
         fields(found).into_iter().zip(fields(stat)).any(|(is, was)| was != -1 && is != was)
     };
-    for part in checks.chunks(pipeline::WINDOW) {
-        let reads = Vec::from_iter(part.iter().map(|(_, path, _)| client.exists(path)));
-        for (read, &(at, _, stat)) in reads.into_iter().zip(part) {
-            versions[at] = match read.await {
-                Ok(Some(found)) if differs(&found, stat) => i32::MIN,
-                // If the znode is missing or unreadable, the check in the multi reports that.
-                Ok(_) | Err(Error::Server { .. }) => stat.version,
-                Err(error) => return Err(error),
-            };
-        }
-    }
+    let take = |(at, _, stat): (usize, _, &Stat), read| {
+        versions[at] = match read {
+            Ok(Some(found)) if differs(&found, stat) => i32::MIN,
+            // If the znode is missing or unreadable, the check in the multi reports that.
+            Ok(_) | Err(Error::Server { .. }) => stat.version,
+            Err(error) => return Err(error),
+        };
+        Ok(())
+    };
+    pipeline::each(checks, |(_, path, _)| client.exists(path), take).await?;
     Ok(versions)
 }
 

@@ -38,15 +38,6 @@ pub(crate) fn resolve(
         return None;
     }
     let tls = tls.ok()?;
-    let name = "admin.needClientAuth";
-    if tls.is_none() && reader.system_switch(name) {
-        let text = format!(
-            "the admin HTTP server is disabled: {name}=true needs admin.forceHttps=true or admin.portUnification=true, and \
-             ssl.quorum.keyStore.location"
-        );
-        reader.note(name, text);
-        return None;
-    }
     if port != 0 && ports(listen, metrics, ensemble).contains(&port) {
         let text = format!(
             "the admin HTTP server is disabled: servers of this ensemble already use port {port} for \
@@ -71,13 +62,21 @@ pub(crate) fn resolve(
     })
 }
 
-/// Returns `Err` if HTTPS is forced but no key store is configured.
+/// Returns `Err` if HTTPS or certificates are required, and not possible.
 fn tls(reader: &mut Reader, stores: Option<&TlsSettings>) -> Result<Option<AdminTls>, Reported> {
     let is_forced = reader.system_switch("admin.forceHttps");
     let is_unified = reader.system_switch("admin.portUnification");
     let needs_certificate = reader.system_switch("admin.needClientAuth");
     let name = if is_forced { "admin.forceHttps" } else { "admin.portUnification" };
     match stores {
+        _ if !is_forced && !is_unified && needs_certificate => {
+            let name = "admin.needClientAuth";
+            let text = format!(
+                "the admin HTTP server is disabled: {name}=true needs admin.forceHttps=true or admin.portUnification=true"
+            );
+            reader.note(name, text);
+            Err(Reported)
+        }
         _ if !is_forced && !is_unified => Ok(None),
         Some(stores) => {
             let client_auth = if needs_certificate { ClientAuth::Need } else { ClientAuth::None };
@@ -85,13 +84,14 @@ fn tls(reader: &mut Reader, stores: Option<&TlsSettings>) -> Result<Option<Admin
             Ok(Some(AdminTls { settings, is_forced }))
         }
         None => {
-            let without = if is_forced {
+            let is_needed = is_forced || needs_certificate;
+            let without = if is_needed {
                 "the admin HTTP server is disabled"
             } else {
                 "the admin HTTP server does not accept HTTPS"
             };
             reader.note(name, format!("{name} needs ssl.quorum.keyStore.location: {without}"));
-            if is_forced { Err(Reported) } else { Ok(None) }
+            if is_needed { Err(Reported) } else { Ok(None) }
         }
     }
 }

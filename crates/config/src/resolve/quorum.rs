@@ -24,12 +24,8 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
     let (key_store, trust_store) = ("ssl.quorum.keyStore.location", "ssl.quorum.trustStore.location");
     let lists = "ostler.ssl.quorum.crlFile";
     if security.tls.is_none() && path(reader, lists).is_some() {
-        let text = format!("{lists} has no effect without {key_store}; clients need ostler.ssl.crlFile");
-        match path(reader, "ssl.keyStore.location").is_some() && path(reader, "ostler.ssl.crlFile").is_none()
-        {
-            true => reader.problem(lists, text),
-            false => reader.note(lists, text),
-        }
+        let other = ["ssl.keyStore.location", "ostler.ssl.crlFile"];
+        super::tls::report_idle_lists(reader, lists, &format!(" without {key_store}"), ("clients", other));
     }
     match &security.tls {
         None if security.has_tls => {

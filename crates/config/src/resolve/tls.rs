@@ -39,12 +39,13 @@ pub(crate) fn resolve(reader: &mut Reader, has_port: bool, has_plaintext_port: b
     let port = if has_port { "secureClientPort" } else { "client.portUnification" };
     let TlsSettings { key_store, trust_store, client_auth, revoked, .. } = &tls.settings;
     if revoked.is_some() && (!is_wanted || *client_auth == ClientAuth::None) {
-        let (lists, others) = ("ostler.ssl.crlFile", "ostler.ssl.quorum.crlFile");
-        let text = format!("{lists} has no effect: clients present no certificates");
-        match path(reader, "ssl.quorum.keyStore.location").is_some() && path(reader, others).is_none() {
-            true => reader.problem(lists, format!("{text}; servers need {others}")),
-            false => reader.note(lists, text),
-        }
+        let other = ["ssl.quorum.keyStore.location", "ostler.ssl.quorum.crlFile"];
+        report_idle_lists(
+            reader,
+            "ostler.ssl.crlFile",
+            ": clients present no certificates",
+            ("servers", other),
+        );
     }
     if !is_wanted {
         if key_store.is_some() {
@@ -82,6 +83,21 @@ pub fn store(
         None => password.map_or(Password::Empty, |password| Password::Text(Secret::new(password))),
     };
     path(reader, location).map(|path| StoreFile::new(path).with_password(password))
+}
+
+/// Reports revocation lists that have no effect. That is an error if they may be meant for the `others`, which have a key store and no lists.
+pub fn report_idle_lists(
+    reader: &mut Reader,
+    lists: &'static str,
+    cause: &str,
+    (others, [key_store, their_lists]): (&str, [&'static str; 2]),
+) {
+    let text = format!("{lists} has no effect{cause}");
+    if path(reader, key_store).is_some() && path(reader, their_lists).is_none() {
+        reader.problem(lists, format!("{text}; {others} need {their_lists}"));
+    } else {
+        reader.note(lists, text);
+    }
 }
 
 pub fn path(reader: &mut Reader, name: &'static str) -> Option<PathBuf> {

@@ -204,13 +204,17 @@ pub(crate) fn is_restriction(name: &str) -> bool {
     RESTRICTIONS.iter().any(|row| row.0 == name)
 }
 
-/// Whether someone might get in that `wanted` would shut out, if the setting is `actual` instead.
-pub(crate) fn loses_restriction(name: &str, wanted: &str, actual: &str) -> bool {
-    let meaning = |value: &str| match &*value.trim().to_ascii_lowercase() {
+/// Returns the value in lower case, and `true` or `false` for a word that a user may mean as such.
+pub(crate) fn meaning(value: &str) -> String {
+    match &*value.trim().to_ascii_lowercase() {
         "yes" | "on" | "1" => "true".to_owned(),
         "no" | "off" | "0" => "false".to_owned(),
         other => other.to_owned(),
-    };
+    }
+}
+
+/// Whether someone might get in that `wanted` would shut out, if the setting is `actual` instead.
+pub(crate) fn loses_restriction(name: &str, wanted: &str, actual: &str) -> bool {
     RESTRICTIONS
         .iter()
         .any(|&(it, open)| it == name && ![open, &meaning(actual)].contains(&&*meaning(wanted)))

@@ -185,7 +185,22 @@ impl Placement {
         }
     }
 
-    pub(super) fn may_start_transfer(&self, replicator: &Replicator) -> bool {
+    /// Returns whether a transfer to the best of the eligible voters has begun.
+    pub(super) fn transfer_among(
+        &mut self,
+        succession: &Succession<'_>,
+        is_eligible: &dyn Fn(ServerId, NodeId) -> bool,
+        reason: TransferReason,
+        replicator: &mut Replicator,
+        now: MonoTime,
+    ) -> bool {
+        let best = succession.best(succession.candidates().filter(|it| is_eligible(it.server, it.node)));
+        let Some(best) = best.filter(|_| self.may_start_transfer(replicator)) else { return false };
+        self.transfer(best.node, reason, replicator, now);
+        true
+    }
+
+    fn may_start_transfer(&self, replicator: &Replicator) -> bool {
         self.transfer.is_none() && replicator.may_propose()
     }
 

@@ -78,21 +78,9 @@ impl Session {
         answer.map_err(|code| ApiError::refused(code, path))
     }
 
-    /// Executes a multi on znodes at or near `path`. If it fails, returns the index and the error of the operation.
-    pub(super) fn multi(
-        &mut self,
-        operations: Vec<WriteOp<'_>>,
-        path: &str,
-    ) -> Result<Option<(usize, ErrorCode)>> {
-        let Response::Multi { results } = self.change(&Request::Multi(operations), path)? else {
-            return Ok(None);
-        };
-        Ok(failure(&results))
-    }
-
-    /// Executes writes, each only if the transaction beside it has created the znode at its path. Returns their results, or the index and
+    /// Executes writes, each only if the transaction beside it, if any, has created the znode at its path. Returns their results, or the index and
     /// the error of the write that has failed.
-    pub(super) fn change_same(
+    pub(super) fn multi(
         &mut self,
         writes: Vec<(&str, Option<Zxid>, WriteOp<'_>)>,
     ) -> Result<Result<Vec<OpResult>, (usize, ErrorCode)>> {
@@ -108,15 +96,9 @@ impl Session {
             );
             owners.resize(operations.len(), at);
         }
-        self.xid += 1;
         let mut frame = Vec::new();
         Writes::Multi(operations).encode(&mut frame);
-        // The xid follows the length.
-        frame[4..8].copy_from_slice(&self.xid.to_be_bytes());
-        let answer = self
-            .stream
-            .write_all(&frame)
-            .and_then(|()| self.reply(OpCode::Multi, Instant::now() + WRITE_TIMEOUT));
+        let answer = self.exchange(OpCode::Multi, frame, Instant::now() + WRITE_TIMEOUT);
         let answer = answer.map_err(ApiError::unknown)?.map_err(|code| ApiError::refused(code, first))?;
         let Response::Multi { results } = answer else {
             unreachable!("a multi is answered with its results")
@@ -130,16 +112,21 @@ impl Session {
         request: &Request<'_>,
         deadline: Instant,
     ) -> Result<Result<Response, ErrorCode>, std::io::Error> {
-        self.xid += 1;
-        self.send(request, Xid(self.xid))?;
-        self.reply(request.op(), deadline)
+        let mut frame = Vec::new();
+        request.encode(Xid(0), &mut frame);
+        self.exchange(request.op(), frame, deadline)
     }
 
-    fn reply(
+    fn exchange(
         &mut self,
         op: OpCode,
+        mut request: Vec<u8>,
         deadline: Instant,
     ) -> Result<Result<Response, ErrorCode>, std::io::Error> {
+        self.xid += 1;
+        // The xid follows the length.
+        request[4..8].copy_from_slice(&self.xid.to_be_bytes());
+        self.stream.write_all(&request)?;
         let broken = |why: &str| std::io::Error::new(ErrorKind::InvalidData, why.to_owned());
         loop {
             let frame = self.frame(deadline)?;

@@ -1,7 +1,6 @@
 //! `delete`.
 
 use clap::Args;
-use ostler_client::Version;
 
 use super::old_forms::TrailingVersion;
 use crate::shell::failure::{At, Result};
@@ -20,15 +19,6 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        session
-            .client()?
-            .delete(&self.path, version(self.version.or(self.trailing.last_version)))
-            .await
-            .at(&self.path)
+        session.client()?.delete(&self.path, self.trailing.or(self.version)).await.at(&self.path)
     }
-}
-
-/// Converts a version argument. Both no value and -1 match any version.
-pub(super) fn version(typed: Option<i32>) -> Version {
-    typed.filter(|&version| version != -1).map_or(Version::Any, Version::Exactly)
 }

@@ -22,7 +22,7 @@ pub(crate) struct DeleteAll {
 
 impl DeleteAll {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        if self.path == "/" && !session.has_chroot() {
+        if self.path == "/" && session.chroot().is_none() {
             return Err(Failure::Message("/ cannot be deleted: delete its children instead".to_owned()));
         }
         session.refuse_records(&self.path)?;

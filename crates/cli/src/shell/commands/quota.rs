@@ -78,7 +78,7 @@ pub(super) fn owner(place: &str) -> &str {
 
 /// Returns the session's client. Fails if the session has a chroot.
 pub(super) fn client(session: &Session) -> Result<Client> {
-    if session.has_chroot() {
+    if session.chroot().is_some() {
         let text = "quota commands do not work in a chroot: reconnect without the chroot path";
         return Err(Failure::Message(text.to_owned()));
     }

@@ -2,7 +2,6 @@
 
 use clap::Args;
 
-use super::delete::version;
 use super::old_forms::TrailingVersion;
 use crate::shell::data::decode_base64;
 use crate::shell::failure::{At, Failure, Result};
@@ -38,10 +37,7 @@ impl Set {
         let client = session.client()?;
         request_size::check_if_large(&client, &self.path, request_size::of_set(&self.path, data.len()))
             .await?;
-        let stat = client
-            .set_data(&self.path, &data, version(self.version.or(self.trailing.last_version)))
-            .await
-            .at(&self.path)?;
+        let stat = client.set_data(&self.path, &data, self.trailing.or(self.version)).await.at(&self.path)?;
         if self.stat {
             session.out.show(&StatOutput::from(stat))?;
         }

@@ -4,7 +4,6 @@ use clap::Args;
 use ostler_client::{Client, Error, ErrorCode, Stat, pipeline};
 use ostler_diagnosis::counted;
 
-use super::delete::version;
 use super::old_forms::TrailingVersion;
 use crate::progress::Progress;
 use crate::shell::acl::AclList;
@@ -48,7 +47,7 @@ impl SetAcl {
             true => self.set_subtree(&client).await?,
             false => Some(
                 client
-                    .set_acl(&self.path, &self.acl.0, version(self.version.or(self.trailing.last_version)))
+                    .set_acl(&self.path, &self.acl.0, self.trailing.or(self.version))
                     .await
                     .at(&self.path)?,
             ),
@@ -115,7 +114,7 @@ impl SetAcl {
     /// Sets one ACL. Lists the children before that and, if necessary, after it, because either ACL may forbid the listing.
     fn visit(&self, client: &Client, path: &str) -> impl Future<Output = Result<Visit, Error>> + use<> {
         let before = client.get_children(path);
-        let set = client.set_acl(path, &self.acl.0, version(self.version.or(self.trailing.last_version)));
+        let set = client.set_acl(path, &self.acl.0, self.trailing.or(self.version));
         let (client, path) = (client.clone(), path.to_owned());
         async move {
             let mut has_unknown_child = false;

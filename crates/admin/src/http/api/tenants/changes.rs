@@ -146,9 +146,9 @@ fn execute(caller: &Caller, context: &Context, plan: impl Fn(&State) -> Result<P
         if refusal.as_ref().is_some_and(|(tried, ..)| *tried == writes) {
             break;
         }
-        match session.multi(writes.iter().map(operation).collect(), TENANTS_ROOT)? {
-            None => return Ok(tenant),
-            Some((at, code)) => {
+        match session.multi(writes.iter().map(|write| (TENANTS_ROOT, None, operation(write))).collect())? {
+            Ok(_) => return Ok(tenant),
+            Err((at, code)) => {
                 let path = operation(&writes[at]).path().to_owned();
                 refusal = Some((writes, code, path));
             }

@@ -149,9 +149,7 @@ impl TryFrom<String> for HexZxid {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<HexZxid, &'static str> {
-        let number =
-            text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok()?.try_into().ok());
-        number.map(Zxid).map(HexZxid).ok_or("expected a zxid such as 0x1f")
+        text.strip_prefix("0x").and_then(Zxid::from_hex).map(HexZxid).ok_or("expected a zxid such as 0x1f")
     }
 }
 
@@ -162,7 +160,7 @@ fn change_same(
     HexZxid(czxid): HexZxid,
     write: WriteOp<'_>,
 ) -> Result<Option<OpResult>> {
-    let results = session.change_same(vec![(path, Some(czxid), write)])?;
+    let results = session.multi(vec![(path, Some(czxid), write)])?;
     Ok(results.map_err(|(_, code)| ApiError::refused(code, path))?.pop())
 }
 
@@ -314,7 +312,7 @@ fn delete_batch(session: &mut Session, batch: &[Doomed<'_>]) -> Result<usize> {
     let all = batch
         .iter()
         .map(|&(path, czxid)| (path, czxid, WriteOp::Delete { path: path.into(), version: ANY_VERSION }));
-    match session.change_same(all.collect())? {
+    match session.multi(all.collect())? {
         Ok(_) => Ok(batch.len()),
         Err((_, ErrorCode::NoNode)) if batch.len() == 1 => Ok(0),
         Err((_, ErrorCode::NoNode)) => batch.chunks(1).map(|one| delete_batch(session, one)).sum(),

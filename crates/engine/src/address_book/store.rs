@@ -68,9 +68,14 @@ impl AddressBook {
             Quorum::holds(&stored.voters, has_moved) && (!self.has_followed() || stored.voters.len() == 1);
         if relocates {
             // A line that no link confirms may be a typing error that names the original.
-            let absent = stored.lines.iter().filter(|(server, _)| !tables.0.contains_key(server));
-            lines
-                .extend(changed(&mut absent.map(|(&server, line)| (server, placeholder(server, line.role)))));
+            let is_unconfirmed = |&(&server, line): &(&ServerId, &ServerSpec)| {
+                !tables.0.contains_key(&server)
+                    || !lines.contains_key(&server) && !tables.in_use(server).any(|it| is_same(it, line))
+            };
+            let unconfirmed = stored.lines.iter().filter(is_unconfirmed);
+            let placeholders =
+                changed(&mut unconfirmed.map(|(&server, line)| (server, placeholder(server, line.role))));
+            lines.extend(placeholders);
         }
         let kept = Some(stored.deployment().id).filter(|&id| id != 0).unwrap_or(self.first_deployment);
         let is_unlisted = |(&server, line): (&ServerId, &ServerSpec)| {

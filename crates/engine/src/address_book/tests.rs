@@ -188,6 +188,16 @@ fn a_majority_at_new_addresses_stores_only_those_of_its_links() {
 }
 
 #[test]
+fn a_relocation_drops_the_line_of_a_member_that_is_linked_only_at_an_edited_one() {
+    let mut book = book("v w x y z", "a b c d e");
+    for server in 2..=5 {
+        link(&mut book, server, "v w x y z", &[1]);
+    }
+    book.edit(lines("v w x y typo"));
+    assert_eq!(correction(&book), Some((lines("v w x y ?"), true)));
+}
+
+#[test]
 fn a_stored_line_stays_while_any_table_has_it() {
     // The file of the leader, the table of server 2, and the new lines.
     for (file, table, expected) in [

@@ -331,6 +331,10 @@ fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
             let line = lines.get_mut(&server).filter(|line| !share_address(line, &stored));
             line.into_iter().for_each(|line| *line = ServerSpec { role: line.role, ..stored.clone() });
         }
+        // No quorum waits for a new observer, so nothing else would show that its line is wrong.
+        lines.retain(|&server, line| {
+            line.votes() || members.slot_of(server).is_some() || peers.is_reachable(server, members, now)
+        });
         if lines == members.lines() {
             return Vec::new();
         }

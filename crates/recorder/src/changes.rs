@@ -221,20 +221,18 @@ impl<'s> Scan<'s> {
         (transaction, None)
     }
 
-    /// The only check of ACLs in the history. The client must be allowed to read the znode, and to list every ancestor whose child
+    /// The client must be allowed to read the znode, and to list every ancestor whose child
     /// the query does not name, both at that time and now. It then learns no name that a walk from the query's path would hide.
     /// Only an administrator passes ancestors that were not recorded.
     fn may_see(&mut self, change: LoggedChange<'s>) -> bool {
         if !self.may_read(change.acl) {
             return false;
         }
-        let depth = |path: &str| path.trim_end_matches('/').matches('/').count();
-        let unnamed = depth(change.path) - depth(&self.query.path);
+        let (unnamed, mut listed) = change.below(&self.query.path);
         self.work += change.ancestors.len() + unnamed + change.path.len() / 256;
         if self.auth.is_some_and(|auth| !self.state.may_reach(&self.query.path, change.path, auth)) {
             return false;
         }
-        let mut listed = change.ancestors.iter().take_while(|ancestor| ancestor.distance <= unnamed);
         listed.all(|RestrictedAncestor { acl, .. }| match acl {
             Some(acl) => self.may_read(acl),
             None => self.is_admin || self.auth.is_none(),

@@ -86,6 +86,15 @@ pub struct LoggedChange<'l> {
     pub is_ephemeral: bool,
 }
 
+impl<'l> LoggedChange<'l> {
+    /// Returns the number of names in the path below `top`, and the restricted ancestors at or below `top`.
+    pub fn below(&self, top: &str) -> (usize, impl Iterator<Item = &'l RestrictedAncestor> + use<'l>) {
+        let depth = |path: &str| path.trim_end_matches('/').matches('/').count();
+        let names = depth(self.path) - depth(top);
+        (names, self.ancestors.iter().take_while(move |ancestor| ancestor.distance <= names))
+    }
+}
+
 /// An ancestor of a changed znode, with its ACL at the time of the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestrictedAncestor {

@@ -361,6 +361,12 @@ impl WatchTable {
         may_be_below && self.ancestors(path).any(|ancestor| held(ancestor, Modes::RECURSIVE).is_some())
     }
 
+    /// Returns the nearest ancestor of `path` on which the connection has a recursive watch.
+    pub fn recursive_above<'p>(&self, connection: ConnId, path: &'p str) -> Option<&'p str> {
+        self.ancestors(path)
+            .find(|ancestor| self.holds(connection, ancestor, WatcherKind::PersistentRecursive))
+    }
+
     /// The ancestors of a path that may have a recursive watch, nearest first. Hashing all would be quadratic in the depth.
     fn ancestors<'p>(&self, path: &'p str) -> impl Iterator<Item = &'p str> {
         self.recursive.range(..path.len()).rev().filter_map(|(&len, _)| {

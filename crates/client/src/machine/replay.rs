@@ -101,9 +101,12 @@ impl<T: Caller> Machine<T> {
         let Phase::Serving(serving) = &mut self.phase else { return };
         let progress = &mut serving.progress;
         if step == ReplayStep::End {
-            // After a failure, the server would withhold all further events.
-            if let (true, Err(error)) = (std::mem::take(&mut progress.is_replaying), &result) {
-                self.refused(error);
+            match (progress.is_replaying, &result) {
+                // No server would show the next event.
+                (true, Err(error)) if error.code() == Some(ErrorCode::NoNode) => self.abandon_replay(error),
+                // The server would withhold all further events.
+                (true, Err(error)) => self.refused(error),
+                _ => progress.is_replaying = false,
             }
             return;
         }
@@ -128,7 +131,7 @@ impl<T: Caller> Machine<T> {
         matches!(&self.phase, Phase::Serving(serving) if serving.progress.is_replaying)
     }
 
-    /// Leaves a replay that would pass without some of the watches. The next connection restores them without one.
+    /// Leaves a replay that cannot deliver all events. The next connection restores them without one.
     pub(super) fn abandon_replay(&mut self, error: &Error) {
         self.position.is_exact = false;
         self.refused(error);

@@ -186,3 +186,35 @@ fn a_replay_does_not_show_whether_it_has_passed_a_withheld_event() {
         assert_eq!(passed, not_passed, "proxy: {is_proxy}");
     }
 }
+
+#[test]
+fn the_replay_of_a_recursive_watch_is_refused_at_a_name_that_a_walk_would_hide() {
+    let entry = Acl { perms: Perms::ALL, id: digest_auth_id("ann:password") };
+    let close = |path: &'static str| Request::SetAcl {
+        path: path.into(),
+        acl: Some(vec![AclEntry::from(&entry)]),
+        version: -1,
+    };
+    for (closed, top, expected) in [
+        ("/a", "/", &["NodeCreated /open"][..]),
+        ("/a/name", "/", &["NodeCreated /open"]),
+        ("/open", "/a", &["NodeCreated /a/name", "NodeCreated /a/name/below"]),
+    ] {
+        let (mut world, owner) = world();
+        let position = world.position();
+        for path in ["/open", "/a/name", "/a/name/below"] {
+            world.must(owner, &create(path, 0));
+        }
+        world.must(owner, &close(closed));
+        let peer = world.connect(1, TIMEOUT_MS).peer;
+        let one_shot = SetWatches { relative_zxid: position, data: vec![], exist: vec![], child: vec![] };
+        let watches =
+            Request::SetWatches2 { one_shot, persistent: vec![], persistent_recursive: vec![top.into()] };
+        world.call(peer, 1, &step(ReplayStep::From(position)));
+        world.call(peer, 2, &watches);
+        let frames = shown(&world.call(peer, 3, &step(ReplayStep::End)));
+        let events = Vec::from_iter(frames.iter().filter(|frame| frame.starts_with("Node")));
+        assert_eq!(events, expected, "{closed}");
+        assert_eq!(frames.iter().any(|frame| frame.contains("NoNode")), top == "/", "{frames:?}");
+    }
+}

@@ -205,6 +205,7 @@ fn a_replay_that_fails_midway_ends_the_connection() {
         (2, ErrorCode::ThrottledOp, "from/5"),
         (2, ErrorCode::BadArguments, "progress"),
         (3, ErrorCode::ThrottledOp, "from/5"),
+        (3, ErrorCode::NoNode, "progress"),
     ] {
         let mut script = Script::with_watch();
         script.reconnect();

@@ -106,6 +106,12 @@ impl Frontend {
                 return Ok(false);
             }
             self.history_budget.spend(transaction.changes().len());
+            // A client takes the events before an error for whole transactions.
+            if transaction.changes().any(|change| {
+                self.connections[id].would_reveal(change, &self.watches, &mut self.history_budget, state)
+            }) {
+                return Err(ErrorCode::NoNode);
+            }
             for change in transaction.changes() {
                 if let ChangeKind::Event(kind) = change.kind
                     && self.watches.trigger_for(id, kind, change.path)

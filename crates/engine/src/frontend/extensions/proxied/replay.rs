@@ -5,8 +5,9 @@
 //!
 //! If the history or the pin is gone, a proxy's replay continues as far as the znodes prove that they are unchanged.
 
-use ostler_tree::{Aspect, Pin, State, Unchanged};
-use ostler_types::{ErrorCode, Stat, Xid, Zxid};
+use ostler_tree::acl::AclList;
+use ostler_tree::{Aspect, ChangeKind, LoggedChange, Pin, State, Unchanged};
+use ostler_types::{ErrorCode, EventType, Perms, Stat, WatcherKind, Xid, Zxid};
 use ostler_watches::WatchTable;
 use ostler_wire::keeper::{self, Read};
 use ostler_wire::proxy::{PROXY_XID, WatchModes};
@@ -117,6 +118,30 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Whether a recursive watch would show the client a name that the change history hides from it. Any client can replay the past, also
+    /// one that had no such watch then.
+    pub(in crate::frontend) fn would_reveal(
+        &self,
+        change: LoggedChange<'_>,
+        watches: &WatchTable,
+        budget: &mut HistoryBudget,
+        state: &State,
+    ) -> bool {
+        let (id, path) = (self.token.id, change.path);
+        let may_read = |acl: &AclList| acl.allows(Perms::READ, &self.auth);
+        let is_sent =
+            matches!(change.kind, ChangeKind::Event(kind) if kind != EventType::NodeChildrenChanged);
+        if !is_sent || state.settings().skip_acl || !may_read(change.acl) {
+            return false;
+        }
+        let Some(top) = watches.recursive_above(id, path) else { return false };
+        let (names, mut ancestors) = change.below(top);
+        budget.spend(names + path.len() / 256);
+        let was_reachable = ancestors.all(|ancestor| ancestor.acl.as_ref().is_some_and(may_read));
+        !(was_reachable && state.may_reach(top, path, &self.auth)
+            || watches.holds(id, path, WatcherKind::Any))
     }
 
     /// Returns the frame that answered the session's write with this zxid, if this server has all of it.

@@ -7,6 +7,7 @@ use crate::session::Session;
 use crate::settings::Settings;
 use crate::state::{State, TreeDigest};
 use crate::tree::Tree;
+use crate::view::ZnodeKey;
 use crate::znodes::{Owner, ZnodeId};
 
 /// A znode of a [`State`].
@@ -97,7 +98,7 @@ impl State {
 
     /// Whether `auth` has any of the permissions `wanted` on the znode.
     pub fn is_allowed(&self, znode: &ZnodeRef<'_>, wanted: Perms, auth: &[AuthId]) -> bool {
-        self.settings.skip_acl || znode.acl().allows(wanted, auth)
+        self.view().allows(ZnodeKey(znode.id), wanted, auth)
     }
 
     /// A znode's list as getACL shows it to `auth`: without ADMIN the hashes of `digest` ids read `x`.

@@ -9,12 +9,13 @@ use crate::history::{ChildLinks, History, OldZnode, PinNumber};
 use crate::pin::Pin;
 use crate::scan::ScanCursor;
 use crate::state::State;
+use crate::tenants::hides_networks;
 use crate::tree::Tree;
 use crate::znodes::{Meta, Owner, Znode, ZnodeId, compare_paths};
 
 /// A znode of a [`View`]. It is valid in that view, and in all views of the same pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ZnodeKey(ZnodeId);
+pub struct ZnodeKey(pub(crate) ZnodeId);
 
 /// The znodes of one state. All views of a pin list children in the same order.
 #[derive(Clone, Copy)]
@@ -187,7 +188,8 @@ impl<'s> View<'s> {
     /// Whether `auth` has any of the permissions `wanted` on the znode, or ACLs are not checked (`skipACL`).
     #[inline]
     pub fn allows(&self, znode: ZnodeKey, wanted: Perms, auth: &[AuthId]) -> bool {
-        self.skips_acl || self.acl(znode).allows(wanted, auth)
+        let acl = self.acl(znode);
+        self.skips_acl || acl.allows(wanted, auth) && !hides_networks(acl, || self.data(znode), auth)
     }
 
     /// The ACL as getACL shows it to `auth`: without ADMIN the hashes of `digest` ids read `x`.

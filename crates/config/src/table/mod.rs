@@ -39,11 +39,15 @@ const RESTRICTIONS: &[(&str, &str)] = &[
     ("secureClientPortAddress", "0.0.0.0"),
     ("sessionRequireClientSASLAuth", "false"),
     ("skipACL", "true"),
+    ("ssl.ciphersuites", ""),
     ("ssl.clientAuth", "none"),
     ("ssl.clientHostnameVerification", "false"),
+    ("ssl.enabledProtocols", ""),
     ("ssl.hostnameVerification", "false"),
+    ("ssl.quorum.ciphersuites", ""),
     ("ssl.quorum.clientAuth", "none"),
     ("ssl.quorum.clientHostnameVerification", "false"),
+    ("ssl.quorum.enabledProtocols", ""),
     ("ssl.quorum.hostnameVerification", "false"),
     ("sslQuorum", "false"),
 ];
@@ -215,6 +219,11 @@ pub(crate) fn meaning(value: &str) -> String {
 
 /// Whether someone might get in that `wanted` would shut out, if the setting is `actual` instead.
 pub(crate) fn loses_restriction(name: &str, wanted: &str, actual: &str) -> bool {
+    if name.ends_with(".enabledProtocols") || name.ends_with(".ciphersuites") {
+        // The table shows a default in parentheses.
+        let items = |list: &str| Vec::from_iter(list.trim_matches(['(', ')']).split(',').map(meaning));
+        return !wanted.trim().is_empty() && items(actual).iter().any(|item| !items(wanted).contains(item));
+    }
     RESTRICTIONS
         .iter()
         .any(|&(it, open)| it == name && ![open, &meaning(actual)].contains(&&*meaning(wanted)))
@@ -327,5 +336,13 @@ mod tests {
         ] {
             assert_eq!(find(name).unwrap().is_no_op(value), is_no_op, "{name}={value}");
         }
+    }
+
+    #[test]
+    fn a_list_of_tls_versions_is_lost_only_if_another_would_be_allowed() {
+        let (name, all) = ("ssl.enabledProtocols", find("ssl.enabledProtocols").unwrap().default);
+        assert!(loses_restriction(name, "TLSv1.3", all) && loses_restriction(name, "TLSv1.3", "TLSv1.2"));
+        assert!(!loses_restriction(name, "TLSv1.2, TLSv1.3", all));
+        assert!(!loses_restriction(name, "TLSv1.2,TLSv1.3", "TLSv1.3"));
     }
 }

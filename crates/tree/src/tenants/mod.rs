@@ -12,7 +12,7 @@ mod rules;
 
 use std::sync::Arc;
 
-use ostler_types::{Acl, Perms};
+use ostler_types::{Acl, AuthId, Perms};
 
 pub use self::definition::Tenant;
 pub use self::error::TenantError;
@@ -67,11 +67,26 @@ fn marker() -> Acl {
     Acl::new(Perms::ALL, "super", "")
 }
 
-/// The ACL that apply gives to a definition. Tools that walk the whole tree stop at an unreadable znode, so only the
-/// hash of a password is a reason to hide one.
+/// The ACL that apply gives to a definition. Tools that walk the whole tree stop at an unreadable znode, so it hides only
+/// the hash of a password. See also [`hides_networks`].
 pub(crate) fn definition_acl(tenant: &Tenant) -> Vec<Acl> {
     let is_public = tenant.identities.iter().all(|id| id.scheme != "digest");
     [marker()].into_iter().chain(is_public.then(|| Acl::new(Perms::READ, "world", "anyone"))).collect()
+}
+
+/// Whether a znode is a definition with networks, which only the super user may read although its ACL is public. The ACL is
+/// replicated state, so it cannot change without a feature level.
+#[inline]
+pub(crate) fn hides_networks<'d>(
+    acl: &[Acl],
+    data: impl FnOnce() -> Option<&'d [u8]>,
+    auth: &[AuthId],
+) -> bool {
+    let has_network =
+        |data: &[u8]| data.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"network="));
+    matches!(acl, [first, _] if first.id.scheme == "super")
+        && data().is_some_and(has_network)
+        && auth.iter().all(|id| id.scheme != "super")
 }
 
 fn is_definition(tree: &Tree, id: ZnodeId) -> bool {

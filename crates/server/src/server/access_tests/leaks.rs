@@ -64,6 +64,9 @@ fn an_anonymous_remote_peer_finds_no_hidden_name_and_no_address() {
         "4lw.commands.whitelist={words}\nostler.admins=ip:{ADMINS}\nostler.http.anonymousZnodes=true"
     ));
     let (_planted, server) = (plant(&fixture), &fixture.world.server);
+    let tenant = format!(r#"{{"name": "net", "subtree": "/net", "networks": ["{ADDRESS}"]}}"#);
+    let put = fixture.world.ask(LOCAL.with(SUPER), Method::POST, "/api/v1/tenants", tenant.leak());
+    assert!(fixture.runtime.block_on(put).1.contains(ADDRESS));
     let get = |peer, path: &str| fixture.runtime.block_on(fixture.world.ask(peer, Method::GET, path, "")).1;
 
     // The server collects the traffic in intervals.
@@ -115,6 +118,7 @@ fn an_anonymous_remote_peer_finds_no_hidden_name_and_no_address() {
         "/zookeeper/config",
         "/zookeeper/quota",
         "/zookeeper/tenants/app",
+        "/zookeeper/tenants/net",
         "/keeper/feature_flags",
         "/keeper/availability_zone",
     ];

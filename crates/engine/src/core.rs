@@ -330,6 +330,7 @@ impl Core {
         self.effects.wake_first(self.replica.to_wake());
         self.replica.mark_woken();
         for end in self.replica.take_ended() {
+            self.findings.session_ended(end.session);
             self.effects.notice(CoreNotice::SessionEnded(end));
         }
         self.start_snapshot_if_due(now);

@@ -3,13 +3,13 @@
 //! A session's server assesses a connection when it closes or misses a heartbeat, and sends its finding to all other servers.
 //! The leader logs the finding with the expiry. So the cause survives both servers, and never changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use bytes::BufMut;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_recorder::{Evidence, Finding};
-use ostler_tree::State;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
@@ -46,7 +46,8 @@ impl SessionEvidence {
 /// The findings of all servers about live sessions. Every server keeps them, because any may become the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    sessions: HashMap<SessionId, Held, FixedState>,
+    /// Their order lets a sweep stop, and continue.
+    sessions: BTreeMap<SessionId, Held>,
     /// Findings of silence that were recently replaced, with the time of that. The client may have resumed too late.
     silences: HashMap<(SessionId, Generation), (Evidence, MonoTime), FixedState>,
     /// Servers whose port has refused a connection since their last link.
@@ -85,22 +86,6 @@ impl Findings {
         }
     }
 
-    /// Returns the findings that their servers cannot repeat, because they have restarted or are not connected.
-    pub(crate) fn orphaned(
-        &self,
-        is_disconnected: impl Fn(SessionId) -> bool,
-    ) -> impl Iterator<Item = SessionEvidence> {
-        let orphaned = self
-            .sessions
-            .iter()
-            .filter(move |&(&session, held)| held.is_orphaned || is_disconnected(session));
-        orphaned.map(|(&session, &Held { generation, evidence, .. })| SessionEvidence {
-            session,
-            generation,
-            evidence,
-        })
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty() && self.silences.is_empty()
     }
@@ -113,16 +98,41 @@ impl Findings {
         }
     }
 
-    /// Drops the findings about sessions that have ended or reconnected.
-    pub(crate) fn drop_obsolete(&mut self, state: &State, now: MonoTime) {
+    pub(crate) fn remove(&mut self, session: SessionId) {
+        self.sessions.remove(&session);
+    }
+
+    pub(crate) fn drop_old_silences(&mut self, now: MonoTime) {
         self.silences.retain(|_, (_, until)| now.since(*until) < REPORT_LAG_MS);
         self.silences.shrink_to_fit();
-        self.sessions.retain(|&session, held| {
-            state.session(session).is_some_and(|row| row.generation <= held.generation)
-        });
-        if self.sessions.is_empty() {
-            self.sessions = HashMap::default();
-        }
+    }
+
+    /// Visits at most `most` findings from `first` on, and drops those about sessions that have ended or reconnected. `owner` gives the
+    /// generation of a live session, and whether its server is connected.
+    ///
+    /// Returns the findings that their servers cannot repeat, and the session at which to continue.
+    pub(crate) fn sweep(
+        &mut self,
+        first: SessionId,
+        most: usize,
+        owner: impl Fn(SessionId) -> Option<(Generation, bool)>,
+    ) -> (Vec<SessionEvidence>, Option<SessionId>) {
+        let next = self.sessions.range(first..).nth(most).map(|(&session, _)| session);
+        let mut orphaned = Vec::new();
+        let range = (Bound::Included(first), next.map_or(Bound::Unbounded, Bound::Excluded));
+        let is_obsolete =
+            |&session: &SessionId, &mut Held { generation, evidence, is_orphaned }: &mut Held| {
+                let Some((_, is_connected)) = owner(session).filter(|&(current, _)| current <= generation)
+                else {
+                    return true;
+                };
+                if is_orphaned || !is_connected {
+                    orphaned.push(SessionEvidence { session, generation, evidence });
+                }
+                false
+            };
+        self.sessions.extract_if(range, is_obsolete).for_each(drop);
+        (orphaned, next)
     }
 
     #[cfg(any(test, feature = "simulation"))]
@@ -197,15 +207,32 @@ mod tests {
         assert_eq!([false, true].map(|out| cause(&findings, 2, out)), [Finding::None, Finding::Unreachable]);
         findings.add(found(2, Finding::Silent), MonoTime::ZERO);
         findings.set_stopped(Slot(1), true);
-        assert_eq!([false, true].map(|is_down| findings.orphaned(|_| is_down).count()), [0, 1]);
+        let orphaned = |findings: &mut Findings, is_connected| {
+            findings.sweep(SESSION, 1, |_| Some((Generation(2), is_connected))).0
+        };
+        assert_eq!([true, false].map(|is_connected| orphaned(&mut findings, is_connected).len()), [0, 1]);
         findings.add(found(2, Finding::Restarted), MonoTime::ZERO);
-        assert_eq!(Vec::from_iter(findings.orphaned(|_| false)), [found(2, Finding::Silent)]);
+        assert_eq!(orphaned(&mut findings, true), [found(2, Finding::Silent)]);
         findings.add(found(1, Finding::Gone), MonoTime::ZERO);
         findings.add(found(1, Finding::None), MonoTime::ZERO);
         assert_eq!(cause(&findings, 2, true), Finding::Silent);
         assert_eq!(cause(&findings, 3, true), Finding::Stopped, "the finding is about an earlier connection");
         findings.add(found(2, Finding::None), MonoTime::ZERO);
         assert_eq!(cause(&findings, 2, true), Finding::Stopped, "the client had resumed");
+    }
+
+    #[test]
+    fn a_sweep_visits_a_bounded_number_and_drops_those_that_are_obsolete() {
+        let mut findings = Findings::default();
+        for id in 0..10 {
+            findings
+                .add(SessionEvidence { session: SessionId(id), ..found(2, Finding::Gone) }, MonoTime::ZERO);
+        }
+        let owner = |SessionId(id)| (id != 1).then_some((Generation(if id == 3 { 3 } else { 2 }), true));
+        assert_eq!(findings.sweep(SessionId(0), 3, owner).1, Some(SessionId(3)));
+        assert_eq!(findings.sessions().count(), 9);
+        assert_eq!(findings.sweep(SessionId(3), 7, owner).1, None);
+        assert_eq!(Vec::from_iter(findings.sessions().map(|it| it.0)), [0, 2, 4, 5, 6, 7, 8, 9]);
     }
 
     #[test]

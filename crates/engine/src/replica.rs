@@ -334,6 +334,11 @@ impl Replica {
         matches!(self.lane, Lane::Open { .. })
     }
 
+    /// Whether a connection to this process is the last that has taken the session.
+    pub(crate) fn has_attached(&self, session: SessionId) -> bool {
+        self.attached.contains_key(&session)
+    }
+
     /// Registers a boot number so that sessions can be opened, unless one is registered or pending. Call only after
     /// everything logged before this server joined is applied.
     pub(crate) fn register(&mut self) {

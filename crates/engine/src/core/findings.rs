@@ -2,11 +2,15 @@
 //!
 //! A finding is repeated until its session ends or reconnects. So lost frames and restarted servers need no special handling,
 //! and healthy sessions cost nothing.
+//!
+//! Invariant: a round visits a bounded number of sessions, besides the silences that have ended in the last seconds. New findings go first, so a crowd of disconnected sessions only makes the
+//! repetitions rarer.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ostler_recorder::SERVER_ENDED;
 use ostler_tree::{Session, Settings, State};
+use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, SessionId, Slot};
 
@@ -29,14 +33,23 @@ const QUICK_REPEATS: u8 = 4;
 const MAX_PER_FRAME: usize = 4_096;
 /// A frame takes at most this fraction of a link's send queue.
 const FRAMES_IN_QUEUE: usize = 16;
-/// Maximum number of frames with the findings of other servers, per second.
-const RELAYED_FRAMES: usize = 4;
+/// Sessions that each scan visits in a round.
+const VISITS: usize = 1_024;
+const FIRST: SessionId = SessionId(i64::MIN);
 
 #[derive(Debug)]
 struct Repeated {
     generation: Generation,
     due: MonoTime,
     times_sent: u8,
+    /// The value of [`SharedFindings::links`] when it was last sent.
+    links: u8,
+}
+
+impl Repeated {
+    fn new(generation: Generation, links: u8) -> Repeated {
+        Repeated { generation, due: MonoTime::ZERO, times_sent: 0, links }
+    }
 }
 
 /// The findings that this server has made and received.
@@ -48,18 +61,22 @@ pub(super) struct SharedFindings {
     own: BTreeMap<SessionId, Repeated>,
     /// The sessions whose verdict about the host has followed their expiry, in the order in which they are due.
     late: VecDeque<(SessionId, Repeated)>,
-    /// The session at which the next frame starts, if the last one was full.
-    resume_at: Option<SessionId>,
-    has_inherited: bool,
+    /// The connections whose findings have changed, and are not sent yet.
+    assessed: VecDeque<(SessionId, Generation)>,
+    /// The sessions whose findings are repeated at the short interval, in the order in which they are due.
+    quick: VecDeque<(MonoTime, SessionId)>,
+    /// Counts the new links, after each of which all findings are due. It wraps.
+    links: u8,
+    /// The sessions at which the scans of `own`, of `all` and of the state continue, if they are under way.
+    repeat_from: Option<SessionId>,
+    sweep_from: Option<SessionId>,
+    inherit_from: Option<SessionId>,
+    has_begun_inheriting: bool,
     next_round: MonoTime,
     next_sweep: MonoTime,
 }
 
 impl SharedFindings {
-    fn repeat(&mut self, session: SessionId, generation: Generation) {
-        self.own.insert(session, Repeated { generation, due: MonoTime::ZERO, times_sent: 0 });
-    }
-
     /// Number of findings about sessions that have ended.
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn obsolete(&self, state: &State) -> usize {
@@ -83,45 +100,119 @@ impl SharedFindings {
 
     /// Sends the findings that are new or due to be repeated.
     pub(super) fn share(&mut self, view: &View<'_>, effects: &mut Effects, now: MonoTime) {
-        let must_inherit = !self.has_inherited && view.replica.is_registered();
+        let must_inherit = !self.has_begun_inheriting && view.replica.is_registered();
         if now < self.next_round && !must_inherit {
             return;
         }
         self.next_round = now + ROUND_MS;
-        let SharedFindings { all, own, late, is_logged, .. } = self;
+        if must_inherit {
+            (self.has_begun_inheriting, self.inherit_from) = (true, Some(FIRST));
+        }
+        let SharedFindings { all, own, late, assessed, quick, is_logged, .. } = self;
         *is_logged =
             *is_logged || view.replica.state().read().settings().feature_level >= Settings::EXPIRY_EVIDENCE;
-        let is_empty = own.is_empty() && late.is_empty() && all.is_empty();
-        if !must_inherit && is_empty && !view.replica.recorder().has_assessed() {
+        if view.replica.recorder().has_assessed() {
+            assessed.extend(view.replica.recorder().take_assessed());
+        }
+        let is_empty = own.is_empty() && late.is_empty() && assessed.is_empty() && all.is_empty();
+        if is_empty && self.inherit_from.is_none() {
+            (*assessed, *quick) = Default::default();
             return;
         }
         let state = view.replica.state().read();
-        if must_inherit {
-            // This process has not attached a session yet, so these were attached by an earlier one.
-            self.has_inherited = true;
-            for (session, row) in state.sessions().filter(|(_, row)| row.server == view.replica.slot()) {
-                self.repeat(session, row.generation);
+        self.inherit(&state, view);
+        let frame = self.take_due(&state, view, now);
+        frame.iter().for_each(|&found| self.all.add(found, now));
+        send(frame, view, effects);
+        self.send_late_verdicts(view, effects, now);
+        self.sweep(&state, view, effects, now);
+    }
+
+    /// Takes over the next sessions that an earlier process of this server has attached.
+    fn inherit(&mut self, state: &State, view: &View<'_>) {
+        let Some(first) = self.inherit_from else { return };
+        let (mut rows, most) = (state.sessions_from(first), self.assessed.len() + scaled(MAX_PER_FRAME));
+        // Those of other servers cost little.
+        for (session, row) in rows.by_ref().take(16 * scaled(VISITS)) {
+            if row.server == view.replica.slot() && !view.replica.has_attached(session) {
+                self.assessed.push_back((session, row.generation));
+                if self.assessed.len() == most {
+                    break;
+                }
             }
         }
-        for (session, generation) in view.replica.recorder().take_assessed() {
+        self.inherit_from = rows.next().map(|(session, _)| session);
+    }
+
+    /// Returns the findings for the next frame: the changed ones, then the first repetitions, then the later ones.
+    fn take_due(&mut self, state: &State, view: &View<'_>, now: MonoTime) -> Vec<SessionEvidence> {
+        let (mut frame, limit) = (Vec::new(), findings_per_frame(view));
+        for _ in 0..limit {
+            let Some((session, generation)) = self.assessed.pop_front() else { break };
             let is_current =
                 |row: &Session| row.generation == generation && row.server == view.replica.slot();
+            let repeated = Repeated::new(generation, self.links);
             if state.session(session).is_some_and(is_current) {
-                self.repeat(session, generation);
+                self.own.insert(session, repeated);
+                frame.extend(self.repeat(session, state, view, now));
             } else if view.replica.recorder().decided_evidence(session).is_some() {
-                self.late.push_front((session, Repeated { generation, due: now, times_sent: 0 }));
+                self.late.push_front((session, repeated));
             }
         }
-        let due = self.take_due(&state, view, now);
-        due.iter().for_each(|&found| self.all.add(found, now));
-        send(due, view, effects);
-        self.send_late_verdicts(view, effects, now);
-        if now >= self.next_sweep {
-            self.next_sweep = now + REPEAT_MS;
-            self.all.drop_obsolete(&state, now);
-            self.own.retain(|&session, _| state.session(session).is_some());
-            self.relay(&state, view, effects);
+        for _ in frame.len()..limit {
+            let Some((_, session)) = self.quick.pop_front_if(|(due, _)| *due <= now) else { break };
+            frame.extend(self.repeat(session, state, view, now));
         }
+        let mut rest = self.own.range(self.repeat_from.unwrap_or(FIRST)..).map(|(&session, _)| session);
+        let visited = Vec::from_iter(rest.by_ref().take(scaled(VISITS).min(limit - frame.len())));
+        self.repeat_from = rest.next();
+        frame.extend(visited.into_iter().filter_map(|session| self.repeat(session, state, view, now)));
+        frame
+    }
+
+    /// Returns the finding about a session if it is due. Drops it if it needs no repetition.
+    fn repeat(
+        &mut self,
+        session: SessionId,
+        state: &State,
+        view: &View<'_>,
+        now: MonoTime,
+    ) -> Option<SessionEvidence> {
+        let repeated = self.own.get_mut(&session)?;
+        let generation = repeated.generation;
+        if repeated.links != self.links {
+            *repeated = Repeated::new(generation, self.links);
+        }
+        if repeated.due > now {
+            return None;
+        }
+        if state.session(session).is_none_or(|row| row.generation != generation) {
+            self.own.remove(&session);
+            return None;
+        }
+        let evidence = match view.replica.recorder().evidence(session, generation) {
+            Some(evidence) if evidence.end == 0 || evidence.finding != Finding::None => evidence,
+            // The connection is from an earlier process, whose records are missing or out of date.
+            loaded => {
+                Evidence { finding: Finding::Restarted, end: SERVER_ENDED, ..loaded.unwrap_or_default() }
+            }
+        };
+        repeated.times_sent = repeated.times_sent.saturating_add(1);
+        if repeated.times_sent < QUICK_REPEATS {
+            repeated.due = now + REPEAT_MS;
+            self.quick.push_back((repeated.due, session));
+        } else if evidence.finding == Finding::None {
+            self.own.remove(&session);
+        } else {
+            repeated.due = now + SLOW_REPEAT_MS;
+        }
+        Some(SessionEvidence { session, generation, evidence })
+    }
+
+    /// Drops the findings about a session that has ended. The scans find those whose end a snapshot has skipped.
+    pub(super) fn session_ended(&mut self, session: SessionId) {
+        self.own.remove(&session);
+        self.all.remove(session);
     }
 
     /// They are repeated for servers that have not applied the expiry yet.
@@ -142,15 +233,22 @@ impl SharedFindings {
         send(frame, view, effects);
     }
 
-    /// Repeats the findings of servers that have failed since, for a leader that has restarted too.
-    fn relay(&self, state: &State, view: &View<'_>, effects: &mut Effects) {
+    /// Drops the next obsolete findings. Repeats those of servers that have failed since, for a leader that has restarted too.
+    fn sweep(&mut self, state: &State, view: &View<'_>, effects: &mut Effects, now: MonoTime) {
+        if now >= self.next_sweep {
+            self.next_sweep = now + REPEAT_MS;
+            self.all.drop_old_silences(now);
+            self.sweep_from.get_or_insert(FIRST);
+        }
+        let Some(first) = self.sweep_from else { return };
         let linked = view.peers.links_up().filter_map(|(_, link)| state.membership().slot_of(link.server));
         let connected: Vec<Slot> = linked.chain([view.replica.slot()]).collect();
-        let is_disconnected =
-            |session| state.session(session).is_some_and(|row| !connected.contains(&row.server));
-        let per_frame = findings_per_frame(view);
-        let orphaned: Vec<_> = self.all.orphaned(is_disconnected).take(RELAYED_FRAMES * per_frame).collect();
-        orphaned.chunks(per_frame).for_each(|frame| send(frame.to_vec(), view, effects));
+        let owner =
+            |session| state.session(session).map(|row| (row.generation, connected.contains(&row.server)));
+        let orphaned;
+        (orphaned, self.sweep_from) =
+            self.all.sweep(first, findings_per_frame(view).min(scaled(VISITS)), owner);
+        send(orphaned, view, effects);
     }
 
     /// Keeps another server's findings. If this server lags, it gets those about newer sessions from a repetition.
@@ -171,44 +269,7 @@ impl SharedFindings {
         if let Some(server) = server {
             self.all.set_stopped(server, false);
         }
-        self.own.values_mut().for_each(|repeated| (repeated.due, repeated.times_sent) = (MonoTime::ZERO, 0));
-    }
-
-    /// Returns the findings for the next frame, and drops those that need no repetition.
-    fn take_due(&mut self, state: &State, view: &View<'_>, now: MonoTime) -> Vec<SessionEvidence> {
-        let limit = findings_per_frame(view);
-        let SharedFindings { own, resume_at, .. } = self;
-        let (mut due, mut finished) = (Vec::new(), Vec::new());
-        let first = resume_at.take().unwrap_or(SessionId(i64::MIN));
-        for (&session, repeated) in own.range_mut(first..).filter(|(_, repeated)| repeated.due <= now) {
-            if due.len() == limit || finished.len() >= MAX_PER_FRAME {
-                *resume_at = Some(session);
-                break;
-            }
-            let generation = repeated.generation;
-            if state.session(session).is_none_or(|row| row.generation != generation) {
-                finished.push(session);
-                continue;
-            }
-            let evidence = match view.replica.recorder().evidence(session, generation) {
-                Some(evidence) if evidence.end == 0 || evidence.finding != Finding::None => evidence,
-                // The connection is from an earlier process, whose records are missing or out of date.
-                loaded => {
-                    Evidence { finding: Finding::Restarted, end: SERVER_ENDED, ..loaded.unwrap_or_default() }
-                }
-            };
-            due.push(SessionEvidence { session, generation, evidence });
-            repeated.times_sent = repeated.times_sent.saturating_add(1);
-            let is_quick = repeated.times_sent < QUICK_REPEATS;
-            repeated.due = now + if is_quick { REPEAT_MS } else { SLOW_REPEAT_MS };
-            if evidence.finding == Finding::None && !is_quick {
-                finished.push(session);
-            }
-        }
-        for session in finished {
-            own.remove(&session);
-        }
-        due
+        self.links = self.links.wrapping_add(1);
     }
 }
 

@@ -84,3 +84,37 @@ fn a_verdict_after_the_expiry_reaches_all_servers_even_if_they_lag() {
         assert_eq!(decided, Some(Evidence { host_answers: Some(true), ..evidence }), "{node}");
     }
 }
+
+#[test]
+fn a_crowd_of_disconnected_sessions_neither_lengthens_a_round_nor_delays_a_new_finding() {
+    const CROWD: usize = 5_000;
+    let mut world = World::led_by_first(3);
+    (0..=CROWD).for_each(|_| world.ask_session(2));
+    world.settle();
+    let sessions =
+        Vec::from_iter(world.core(2).replica.state().read().sessions().map(|(session, _)| session));
+    let disconnect = |world: &mut World, session| {
+        let (now, generation) = (world.now, ostler_types::Generation(1));
+        let recorder = world.core(2).replica.recorder();
+        recorder.connected(session, generation, "10.0.0.7:1".parse().unwrap(), 4_000, &[], now);
+        recorder.assessed(session, generation, Finding::Gone, Millis::ZERO);
+    };
+    // The sessions in each frame of a round.
+    let round = |world: &mut World| {
+        world.sent.clear();
+        world.pass(TICK_MS);
+        Vec::from_iter(world.sent.iter().filter_map(|sent| match sent {
+            (2, 1, PeerFrame::Findings(all)) => Some(Vec::from_iter(all.iter().map(|it| it.session))),
+            _ => None,
+        }))
+    };
+    sessions[..CROWD].iter().for_each(|&session| disconnect(&mut world, session));
+    assert_eq!([(); 3].map(|()| round(&mut world).concat().len()), [4_096, CROWD - 4_096, 0]);
+
+    world.link(2, 3, PEER_VERSION);
+    disconnect(&mut world, sessions[CROWD]);
+    let rounds = [(); 6].map(|()| round(&mut world).concat());
+    assert_eq!(rounds[0][0], sessions[CROWD]);
+    assert!(rounds.iter().all(|round| round.len() <= 1 + 1_024));
+    assert_eq!(BTreeSet::from_iter(rounds.concat()).len(), CROWD + 1, "a new link gets all of them");
+}

@@ -88,6 +88,7 @@ pub use stats::namespaces::{Namespaces, Traffic};
 use stats::path_stats::PathSampler;
 pub use stats::path_stats::PathStats;
 pub use stats::{ConnectionInfo, FrontendStats, Gauge, WatchInfo};
+pub use write::MAX_DEPTH;
 
 /// Bytes that a client may send before its session is established. Further input stays in the socket until then.
 const MAX_PRE_SESSION_BYTES: usize = 64 << 10;

@@ -46,8 +46,8 @@ pub use evidence::SessionEvidence;
 pub use frontend::{
     Admission, ApiRequest, Authenticator, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo,
     Effect, Frontend, FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer,
-    LoginStep, Mac, Namespaces, Output, Oversize, PathStats, ProxySupport, ReadMemory, SnapshotName,
-    SnapshotRead, Traffic, WatchInfo,
+    LoginStep, MAX_DEPTH, Mac, Namespaces, Output, Oversize, PathStats, ProxySupport, ReadMemory,
+    SnapshotName, SnapshotRead, Traffic, WatchInfo,
 };
 pub use leader::cleaner::CleanerSettings;
 pub use leader::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};

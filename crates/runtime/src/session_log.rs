@@ -47,7 +47,7 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
     let text = match why {
         Oversize::Limit if request.operation() == "multi" => {
             "refused a multi that is larger than jute.maxbuffer (BADARGUMENTS): split it, or raise jute.maxbuffer on all servers. \
-             ClickHouse before 22.7 loses its session at this error: set jute.maxbuffer=16777216 for its mutations"
+             ClickHouse before 22.8 loses its session at this error: set jute.maxbuffer=16777216 for its mutations"
         }
         Oversize::Limit => {
             "refused a request that is larger than jute.maxbuffer (BADARGUMENTS): split the data, or raise jute.maxbuffer \
@@ -61,6 +61,11 @@ pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePac
             "refused a multi of ClickHouse in which one value is larger than jute.maxbuffer (BADARGUMENTS): store less in it, or \
              set jute.maxbuffer=16777216 on all servers"
         }
+        Oversize::Operations => {
+            "refused a multi of ClickHouse that has more than 131,072 operations (BADARGUMENTS): run the statement for fewer \
+             partitions or rows at once"
+        }
+        Oversize::Depth => "refused a path of more than 1,000 levels (BADARGUMENTS): use a flatter tree",
         Oversize::Unreported(_) => {
             "refused a multi of ClickHouse that is larger than jute.maxbuffer (BADARGUMENTS), because a member has not reported \
              its memory: start it or remove it"

@@ -35,6 +35,8 @@ pub const API_VERSION: &str = "/keeper/api_version";
 pub const MAX_REQUEST_SIZE: &str = "/keeper/max_request_size";
 /// The longest multi that Ostler accepts from a Keeper client by default, in bytes.
 pub const MAX_MULTI_BYTES: usize = 16 << 20;
+/// The most operations in such a multi, if it exceeds `jute.maxbuffer`. ClickHouse's take more than 128 bytes each.
+pub const MAX_MULTI_OPERATIONS: usize = MAX_MULTI_BYTES / 128;
 /// The znode with the name of the server's zone.
 pub const AVAILABILITY_ZONE: &str = "/keeper/availability_zone";
 

@@ -149,7 +149,7 @@ pub(super) fn remarks(life: &Life, cause: Cause, circumstances: &Circumstances) 
         ));
         if oversized_request.as_ref().is_some_and(|last| last.operation == "multi") {
             remarks.push_str(
-                " ClickHouse before 22.7 abandons its session at this error: set jute.maxbuffer=16777216 on all servers \
+                " ClickHouse before 22.8 abandons its session at this error: set jute.maxbuffer=16777216 on all servers \
                  for its mutations. For a later release, the server's log has the cause of the refusal.",
             );
         }

@@ -143,11 +143,13 @@ impl Frontend {
             return self.serve_record(cx, request);
         }
         self.set_watch(cx, watching, result);
-        if let (Some(Read::GetData { path, .. }), Ok(())) = (query.as_read(), result)
-            && znodes::is_virtual(path)
-        {
-            let detects_restarts = self.settings.detects_clickhouse_restarts;
-            self.connections[cx.id].keeper.observe_get_data(path, cx.state, detects_restarts);
+        match (query.as_read(), result) {
+            (Some(Read::GetData { path, .. }), Ok(())) if znodes::is_virtual(path) => {
+                let detects_restarts = self.settings.detects_clickhouse_restarts;
+                self.connections[cx.id].keeper.observe_get_data(path, cx.state, detects_restarts);
+            }
+            (Some(Read::GetData { path, .. }), Err(_)) => self.connections[cx.id].keeper.observe_miss(path),
+            _ => {}
         }
         self.answer_read(cx, request, result);
         Ok(())

@@ -17,9 +17,9 @@ use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::Reads;
 use ostler_wire::{Limits, OpCode, RequestHeader};
 
-use super::Drained;
 use super::read::Outline;
 use super::read::long_reply::LongRequest;
+use super::{Drained, FrontendSettings};
 use crate::ConnId;
 
 use operation::{Kind, Operation};
@@ -177,11 +177,13 @@ impl<'b> ClientRequest<'b> {
         Reads { code: self.operation.code(), body: &self.body, limits }
     }
 
-    /// Whether the request is a write that only deletes.
-    pub(super) fn only_deletes(&self, limits: Limits) -> bool {
+    /// Whether the request is a write that only deletes. A large multi does not count, because decoding it needs a reservation.
+    pub(super) fn only_deletes(&self, settings: &FrontendSettings) -> bool {
         *self.only_deletes.get_or_init(|| {
             self.kind() == Kind::Write
-                && WriteRequest::decode(self.operation, &self.body, limits).is_ok_and(|it| it.only_deletes())
+                && self.frame_len() <= settings.max_frame
+                && WriteRequest::decode(self.operation, &self.body, settings.limits)
+                    .is_ok_and(|it| it.only_deletes())
         })
     }
 }

@@ -35,6 +35,14 @@ const MAX_ACL_EXPANSION: u64 = 64;
 /// Bytes of writes in flight that can create about a thousand znodes.
 const LARGE_BACKLOG_BYTES: usize = 64 << 10;
 
+/// The most levels of a new znode. Each change of a znode visits all its ancestors, and the end of a session holds up all other writes.
+pub const MAX_DEPTH: usize = 1_000;
+
+#[inline]
+fn is_too_deep(path: &str) -> bool {
+    path.len() > 2 * MAX_DEPTH && path.matches('/').count() > MAX_DEPTH
+}
+
 /// Whether the request is a reconfig with a server id outside 1 to 254.
 fn names_any_id(request: &Request<'_>) -> bool {
     matches!(request, Request::Reconfig { .. })
@@ -51,13 +59,8 @@ impl Frontend {
         now: MonoTime,
     ) -> Result<(), Stop> {
         // Counts until the decoded write is dropped.
-        let _decoding = match request.frame_len() {
-            len if len > self.settings.max_frame => Some(
-                large_multi::reserve_decoding(len, &self.settings)
-                    .map_err(|why| self.refuse_large_multi(id, request, why, now))?,
-            ),
-            _ => None,
-        };
+        let _decoding = large_multi::reserve_decoding(request, &self.settings)
+            .map_err(|why| self.refuse_oversized(id, request, why, now))?;
         let Ok(mut write) = WriteRequest::decode(request.operation, &request.body, self.settings.limits)
         else {
             return Err(Stop::Refuse(ErrorCode::MarshallingError));
@@ -129,13 +132,15 @@ impl Frontend {
             return Err(Stop::Refuse(ErrorCode::Unimplemented));
         }
         let action = action.map_err(Stop::Refuse)?;
+        if write.any(|step| matches!(step, Step::Create(create) if is_too_deep(&create.path))) {
+            return Err(self.refuse_oversized(id, request, Oversize::Depth, now));
+        }
         let cost = self.cost_of(id, write, state)?;
         let mut reservation = None;
         if request.frame_len() > self.settings.max_frame {
             self.large_multis.release_answered(&self.connections);
-            let reserved =
-                large_multi::reserve(write, request.frame_len(), cost, &self.settings, require(state)?);
-            reservation = Some(reserved.map_err(|why| self.refuse_large_multi(id, request, why, now))?);
+            let reserved = large_multi::reserve(request.frame_len(), cost, &self.settings, require(state)?);
+            reservation = Some(reserved.map_err(|why| self.refuse_oversized(id, request, why, now))?);
         }
         self.check_resources(id, write, cost, state)?;
         self.tenants.check_size(handle!(self, id), write, state)?;
@@ -149,7 +154,7 @@ impl Frontend {
     }
 
     #[cold]
-    fn refuse_large_multi(
+    fn refuse_oversized(
         &mut self,
         id: ConnId,
         request: &ClientRequest<'_>,

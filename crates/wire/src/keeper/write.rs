@@ -108,6 +108,18 @@ impl<'a> Write<'a> {
 }
 
 impl<'a> AnyWrite<'a> {
+    /// Decodes the next operation of a multi. Returns `None` at its end.
+    ///
+    /// # Errors
+    /// [`DecodeError`], also for a read.
+    pub fn decode_next(reader: &mut Reader<'a>) -> Result<Option<Self>> {
+        let Some((code, _)) = read_header(reader)? else { return Ok(None) };
+        Ok(Some(match KeeperOp::from_code(code) {
+            Some(op) => AnyWrite::Keeper(Write::decode(op, reader)?),
+            None => AnyWrite::ZooKeeper(multi::decode_write(code, reader)?),
+        }))
+    }
+
     fn create_mut(&mut self) -> Option<&mut Create<'a>> {
         match self {
             AnyWrite::ZooKeeper(WriteOp::Create(create)) => Some(create),
@@ -135,11 +147,8 @@ impl<'a> Writes<'a> {
             return Ok(Writes::One(Write::decode(op, reader)?));
         }
         let mut writes = Vec::new();
-        while let Some((code, _)) = read_header(reader)? {
-            writes.push(match KeeperOp::from_code(code) {
-                Some(op) => AnyWrite::Keeper(Write::decode(op, reader)?),
-                None => AnyWrite::ZooKeeper(multi::decode_write(code, reader)?),
-            });
+        while let Some(write) = AnyWrite::decode_next(reader)? {
+            writes.push(write);
         }
         Ok(Writes::Multi(writes))
     }

@@ -16,7 +16,7 @@ impl Frontend {
         if !self.heartbeats.is_report_due(now) {
             return;
         }
-        for resource in [Input, LongRequests, Requests, Output, OldVersions] {
+        for resource in [Input, Multis, LongRequests, Requests, Output, OldVersions] {
             if self.is_wanted(resource, None, now) {
                 self.evict_holders(resource, now);
             }
@@ -46,6 +46,7 @@ impl Frontend {
     fn is_wanted(&self, resource: Resource, holder: Option<ConnToken>, now: MonoTime) -> bool {
         match resource {
             Resource::Input => self.flow.is_input_scarce(),
+            Resource::Multis => self.flow.has_refused_multi(),
             Resource::LongRequests => self.settings.read_memory.is_wanted(now),
             Resource::Requests => self.flow.is_request_memory_wanted(holder, &self.settings),
             Resource::Output => {
@@ -62,6 +63,7 @@ impl Frontend {
         let beyond = |allowance: usize, bytes: usize| if bytes > allowance { bytes } else { 0 };
         match resource {
             Resource::Input => connection.flow.reserved_input(),
+            Resource::Multis => connection.flow.multi_input(),
             Resource::LongRequests => self.long_replies.request_bytes(connection),
             Resource::Requests => {
                 beyond(ALLOWANCE, connection.queue().blocked().map(ClientRequest::held_bytes).sum())

@@ -203,11 +203,21 @@ impl Frontend {
             }
             Frame::Long(head, start) => {
                 let (state, connection) = (locked()?, &self.connections[id]);
-                match large_multi::admit_frame(connection, head.operation, head.frame_len(), &self.settings) {
-                    Ok(()) if start.len() < head.body_len => return Err(Halt::Wait),
-                    Ok(()) => (head, start),
-                    Err(why) => return self.take_head(id, head, start, why, state, now).map(|()| HEAD_BYTES),
+                let refusal = match large_multi::admit_frame(
+                    connection,
+                    head.operation,
+                    head.frame_len(),
+                    &self.settings,
+                ) {
+                    Ok(()) if start.len() == head.body_len => None,
+                    Ok(()) if self.flow.admits_multi(connection, &self.settings) => return Err(Halt::Wait),
+                    Ok(()) => Some(Oversize::Memory(Some(self.settings.server))),
+                    Err(why) => Some(why),
+                };
+                if let Some(why) = refusal {
+                    return self.take_head(id, head, start, why, state, now).map(|()| HEAD_BYTES);
                 }
+                (head, start)
             }
         };
         self.take_whole(id, head, body, state, now).map(|()| HEAD_BYTES + body.len())
@@ -240,7 +250,15 @@ impl Frontend {
         if is_too_large {
             return self.halt(id, Pause::Capacity);
         }
-        match self.clear_request(id, head.operation, body, Some(&state), now) {
+        // Finding the tenants of a multi decodes it.
+        let clearance = match large_multi::reserve_decoding(&request, &self.settings) {
+            Ok(_decoding) => self.clear_request(id, head.operation, body, Some(&state), now),
+            Err(why) => {
+                self.refuse_for_size(id, head, body, why, state, now);
+                return Ok(());
+            }
+        };
+        match clearance {
             Clearance::Wait => return Err(Halt::Wait),
             Clearance::Refuse => self.refuse_at_limit(id, &request, state, now),
             Clearance::Serve => {
@@ -288,11 +306,7 @@ impl Frontend {
                 self.answer_authentication(id, operation.nearest(), head.xid, verdict, now);
                 return Err(Halt::Wait);
             }
-            Clearance::Serve => {
-                self.count_received(id);
-                self.record_oversized(id, operation, start, head.frame_len(), why, now);
-                self.refuse_on_arrival(id, &request, ErrorCode::BadArguments, state, now);
-            }
+            Clearance::Serve => self.refuse_for_size(id, head, start, why, state, now),
         }
         self.connections[id].decoder.discard(head.body_len);
         Ok(())
@@ -329,6 +343,27 @@ impl Frontend {
             handle!(self, id).flush();
         }
         Some(rest.len() - available.len()).filter(|&taken| taken > 0).ok_or(Halt::Wait)
+    }
+
+    #[cold]
+    fn refuse_for_size(
+        &mut self,
+        id: ConnId,
+        head: Head,
+        start: &[u8],
+        why: Oversize,
+        state: Drained<'_>,
+        now: MonoTime,
+    ) {
+        self.count_received(id);
+        self.record_oversized(id, head.operation, start, head.frame_len(), why, now);
+        self.refuse_on_arrival(
+            id,
+            &head.with_body(Body::Released(0), now),
+            ErrorCode::BadArguments,
+            state,
+            now,
+        );
     }
 
     fn refuse_at_limit(

@@ -39,7 +39,7 @@ impl Frontend {
         }
         // Other shortages depend on the state, so only an attempt shows whether they last.
         let lacks_log = connection.queue().blocked().next().is_some_and(|first| {
-            first.kind() == Kind::Write && !settings.has_log_space(|| first.only_deletes(settings.limits))
+            first.kind() == Kind::Write && !settings.has_log_space(|| first.only_deletes(settings))
         });
         match connection.refusals.take_delay() {
             Delay::Refused { since, retry_at } if retry_at <= now && is_stock && lacks_log => {

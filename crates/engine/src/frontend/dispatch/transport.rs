@@ -44,6 +44,11 @@ impl Frontend {
         }
         if let Some(connection) = self.connections.get_mut(id) {
             self.flow.count_input(connection, &self.settings, now);
+            // An incomplete block counts towards a large multi, which must therefore be admitted again.
+            if connection.flow.multi_input() > 0 && connection.end.is_none() {
+                let input = connection.decoder.join(&[]);
+                self.feed(id, input, state, now);
+            }
         }
     }
 }

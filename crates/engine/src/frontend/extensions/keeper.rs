@@ -81,6 +81,12 @@ impl KeeperClient {
                 .is_some_and(|path| path == FEATURE_FLAGS);
     }
 
+    /// Observes a getData that has failed. ClickHouse before 25.3 looks for the features below its `<root>`, and finds none, as on Keeper.
+    pub(in crate::frontend) fn observe_miss(&mut self, path: &str) {
+        let is_below_root = |name| path.strip_suffix(name).is_some_and(|root| !root.is_empty());
+        self.is_recognised |= is_below_root(FEATURE_FLAGS) || is_below_root(API_VERSION);
+    }
+
     /// Observes a successful getData of a virtual znode.
     pub(in crate::frontend) fn observe_get_data(
         &mut self,

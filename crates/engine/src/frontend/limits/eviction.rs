@@ -21,7 +21,9 @@ const PROBE_MS: Millis = Millis(500);
 pub(in crate::frontend) enum Resource {
     /// Reservations for incomplete requests.
     Input,
-    /// The same for multiReads beyond `jute.maxbuffer`, which keep them until they are answered.
+    /// The large multis that are arriving.
+    Multis,
+    /// Reservations for multiReads beyond `jute.maxbuffer`, which keep them until they are answered.
     LongRequests,
     /// Requests that wait for the client to read earlier replies.
     Requests,
@@ -67,7 +69,7 @@ impl Connection {
             return Some(ConnectionEnd::NotReading);
         }
         let is_sending = match resource {
-            Resource::Input => true,
+            Resource::Input | Resource::Multis => true,
             Resource::LongRequests => self.decoder.long_request().is_some(),
             Resource::Requests | Resource::Output | Resource::OldVersions => false,
         };

@@ -125,6 +125,10 @@ pub(in crate::frontend) struct FlowControl {
     spare: usize,
     /// Reservations for requests that are arriving.
     input: Budget,
+    /// The large multis that are arriving. None waits for this budget.
+    multis: Budget,
+    /// Set from the refusal of one for the sake of the others, until none is arriving.
+    has_refused_multi: bool,
     /// Bytes buffered by connections without a reservation.
     unreserved_input: usize,
     /// The outstanding requests. Connections wait for their number as well as their bytes. One that resumes for another reason
@@ -549,6 +553,7 @@ impl FlowControl {
         debug_assert_eq!(self.ending, sum(&|flow| flow.is_ending.into()));
         debug_assert_eq!(self.events, sum(&|flow| flow.events));
         debug_assert_eq!(self.input.used(), sum(&ConnectionFlow::reserved_input));
+        debug_assert_eq!(self.multis.used(), sum(&|flow| flow.input.multi.bytes()));
         debug_assert_eq!(self.unreserved_input, sum(&|flow| flow.input.unreserved));
         debug_assert_eq!(self.paused.len(), sum(&|flow| usize::from(flow.paused.is_some())));
         debug_assert!(self.runnable.len() >= sum(&|flow| usize::from(flow.is_runnable)));
@@ -585,6 +590,8 @@ impl FlowControl {
             unreserved_input,
             runnable,
             input,
+            multis,
+            has_refused_multi: _,
             accounts,
         } = self;
         let buffered = connections.iter().map(Connection::held_input).sum();
@@ -597,7 +604,7 @@ impl FlowControl {
             ("clients with requests", accounts.busy_groups()),
             ("bytes of requests", requests.used()),
             ("estimates of pipelined reads", estimates.reply_bytes + estimates.watching as usize),
-            ("bytes reserved for unfinished requests", input.used()),
+            ("bytes reserved for unfinished requests", input.used() + multis.used()),
             ("bytes counted for released input", unreserved_input.saturating_sub(buffered)),
             ("connections in the input queue", input.waiting.len()),
             ("runnable connections", runnable.len()),

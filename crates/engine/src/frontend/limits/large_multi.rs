@@ -4,25 +4,27 @@
 //! have reported enough memory. It is refused with BADARGUMENTS like any oversized request, because ClickHouse ends its session at
 //! the error for a lack of memory.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ostler_tree::State;
 use ostler_types::{ServerId, WriteId};
-use ostler_wire::{AclEntry, OpCode, RequestHeader};
+use ostler_wire::jute::Reader;
+use ostler_wire::keeper::{AnyWrite, MAX_MULTI_OPERATIONS, Write};
+use ostler_wire::multi::WriteOp;
+use ostler_wire::{AclEntry, DecodeError, OpCode};
 
 use super::growth::Cost;
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::Connection;
 use crate::frontend::connection::connections::Connections;
+use crate::frontend::request::ClientRequest;
 use crate::frontend::request::operation::Operation;
-use crate::frontend::request::write_request::{Step, WriteRequest};
 use crate::shared::ensemble_view::Capacity;
 
 /// Copies of its bytes that a server holds at once for a write, whatever its operations are.
 const COPIES: u64 = 5;
-/// A multi of the shortest operations takes this many times its length once it is decoded, which precedes the estimate of its cost.
-const DECODED_PER_BYTE: u64 = 12;
 
 /// The reason why a request is refused for its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +35,10 @@ pub enum Oversize {
     MultiLimit,
     /// One operation of such a multi exceeds `jute.maxbuffer`.
     Operation,
+    /// Such a multi has more than [`MAX_MULTI_OPERATIONS`].
+    Operations,
+    /// A new znode would have more than [`MAX_DEPTH`](crate::MAX_DEPTH) levels.
+    Depth,
     /// This member has not reported its memory: it has been down since this server started.
     Unreported(Option<ServerId>),
     /// This member lacks the memory.
@@ -42,12 +48,7 @@ pub enum Oversize {
 impl FrontendSettings {
     /// The longest frame that a connection may send for this operation.
     pub(in crate::frontend) fn max_frame_of(&self, connection: &Connection, operation: Operation) -> usize {
-        if operation.nearest() == OpCode::Multi { self.max_multi_of(connection) } else { self.max_frame }
-    }
-
-    #[inline]
-    pub(in crate::frontend) fn max_multi_of(&self, connection: &Connection) -> usize {
-        if connection.keeper.is_recognised() {
+        if operation.nearest() == OpCode::Multi && connection.keeper.is_recognised() {
             self.max_keeper_multi.max(self.max_frame)
         } else {
             self.max_frame
@@ -66,23 +67,64 @@ pub(in crate::frontend) fn admit_frame(
     match settings.max_frame_of(connection, operation) {
         limit if limit == settings.max_frame => Err(Oversize::Limit),
         limit if len > limit => Err(Oversize::MultiLimit),
-        _ if DECODED_PER_BYTE * len as u64 > settings.admission.headroom() => {
+        _ if COPIES * len as u64 > settings.admission.headroom() => {
             Err(Oversize::Memory(Some(settings.server)))
         }
         _ => Ok(()),
     }
 }
 
-/// Reserves the memory for decoding a multi of `len` bytes.
+/// Checks the operations of a multi one at a time. Returns the memory that all of them take once they are decoded.
 #[cold]
+fn measure(mut body: &[u8], settings: &FrontendSettings) -> Result<usize, Oversize> {
+    let (mut count, mut owned) = (0_usize, 0);
+    loop {
+        // The limit of a request of its own, whose header is one byte shorter. So every znode can still be exported to ZooKeeper, and
+        // read by its clients.
+        let part = &body[..body.len().min(settings.max_frame + 1)];
+        let reader = &mut Reader::new(part, settings.limits);
+        match AnyWrite::decode_next(reader) {
+            Ok(Some(_)) if count == MAX_MULTI_OPERATIONS => return Err(Oversize::Operations),
+            Ok(Some(write)) => (count, owned) = (count + 1, owned + owned_bytes(&write)),
+            Err(DecodeError::Truncated { .. } | DecodeError::FieldLength(1..)) if part.len() < body.len() => {
+                return Err(Oversize::Operation);
+            }
+            // Decoding stops at the same place. The vector is copied when it doubles.
+            Ok(None) | Err(_) => {
+                return Ok(count.next_power_of_two() * size_of::<AnyWrite<'_>>() * 3 / 2 + owned);
+            }
+        }
+        body = &body[part.len() - reader.rest().len()..];
+    }
+}
+
+/// The memory of a decoded operation that is not borrowed from the request: its ACL, and text that is not valid UTF-8.
+fn owned_bytes(write: &AnyWrite<'_>) -> usize {
+    let text = |text: &Cow<'_, str>| if let Cow::Owned(text) = text { text.capacity() } else { 0 };
+    let acl = match write {
+        AnyWrite::ZooKeeper(WriteOp::Create(create)) | AnyWrite::Keeper(Write::CreateIfNotExists(create)) => {
+            create.acl.as_ref()
+        }
+        _ => None,
+    };
+    let ids = acl.into_iter().flatten().flat_map(|entry| [&entry.scheme, &entry.id]).flatten();
+    let path = if write.path().contains(char::REPLACEMENT_CHARACTER) { 2 * write.path().len() } else { 0 };
+    path + acl.map_or(0, Vec::capacity) * size_of::<AclEntry<'_>>() + ids.map(text).sum::<usize>()
+}
+
+/// Checks a request if it is a large multi, and reserves the memory for decoding it.
+#[inline]
 pub(in crate::frontend) fn reserve_decoding(
-    len: usize,
+    request: &ClientRequest<'_>,
     settings: &FrontendSettings,
-) -> Result<Reservation, Oversize> {
-    let (reservation, total) =
-        Reservation::new(&settings.ensemble.multi_bytes().decoding, DECODED_PER_BYTE * len as u64);
+) -> Result<Option<Reservation>, Oversize> {
+    if request.frame_len() <= settings.max_frame {
+        return Ok(None);
+    }
+    let bytes = measure(&request.body, settings)? as u64;
+    let (reservation, total) = Reservation::new(&settings.ensemble.multi_bytes().decoding, bytes);
     if total <= settings.admission.headroom() {
-        Ok(reservation)
+        Ok(Some(reservation))
     } else {
         Err(Oversize::Memory(Some(settings.server)))
     }
@@ -141,16 +183,11 @@ impl LargeMultis {
 /// and only one is applied at a time.
 #[cold]
 pub(in crate::frontend) fn reserve(
-    write: &WriteRequest<'_>,
     len: usize,
     cost: Cost,
     settings: &FrontendSettings,
     state: &State,
 ) -> Result<Reservation, Oversize> {
-    // So every znode can still be exported to ZooKeeper, and read by its clients.
-    if write.any(|step| single_frame_len(&step) > settings.max_frame) {
-        return Err(Oversize::Operation);
-    }
     let FrontendSettings { admission, ensemble, server, .. } = settings;
     let (reservation, waiting) = Reservation::new(&ensemble.multi_bytes().waiting, cost.kept + len as u64);
     let peak =
@@ -167,22 +204,4 @@ pub(in crate::frontend) fn reserve(
         }
         _ => Ok(reservation),
     }
-}
-
-/// The length of the frame that an operation would have as a request of its own.
-fn single_frame_len(step: &Step<'_>) -> usize {
-    const INT: usize = size_of::<i32>();
-    let field = |bytes: Option<usize>| INT + bytes.unwrap_or(0);
-    let entry = |it: &AclEntry<'_>| {
-        INT + field(it.scheme.as_deref().map(str::len)) + field(it.id.as_deref().map(str::len))
-    };
-    let acl = |acl: Option<&[AclEntry<'_>]>| field(acl.map(|acl| acl.iter().map(entry).sum()));
-    let content = match *step {
-        Step::Create(create) => field(create.data.map(<[u8]>::len)) + acl(create.acl.as_deref()),
-        Step::SetData { data, .. } => field(data.map(<[u8]>::len)),
-        Step::SetAcl { acl: entries, .. } => acl(entries),
-        Step::Delete { .. } | Step::TryDelete { .. } | Step::DeleteSubtree { .. } | Step::Check { .. } => 0,
-    };
-    // The last field is the version or the flags.
-    RequestHeader::BYTES + field(Some(step.path().len())) + content + INT
 }

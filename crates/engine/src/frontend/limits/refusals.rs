@@ -327,6 +327,6 @@ impl ConnectionMut<'_> {
         let is_overdue = |request: &&ClientRequest<'_>| now.since(request.received) >= self.session.timeout();
         let mut overdue = self.queue().blocked().take_while(is_overdue);
         matches!(self.refusals.delay, Delay::Refused { .. })
-            && overdue.any(|request| request.only_deletes(settings.limits))
+            && overdue.any(|request| request.only_deletes(settings))
     }
 }

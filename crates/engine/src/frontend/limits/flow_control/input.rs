@@ -3,6 +3,9 @@
 //! A connection needs a reservation for the whole of a large request before more of it is read. Otherwise connections could
 //! fill the memory with partial requests, none of which can be completed. Reservations are granted in order of arrival;
 //! until then the bytes stay in the sockets.
+//!
+//! A [large multi](crate::frontend::limits::large_multi) may be refused for lack of memory, so it needs no such guarantee. Only its
+//! bytes that have arrived count, and no other request waits for them.
 
 use ostler_types::time::MonoTime;
 
@@ -22,7 +25,9 @@ const OVERTAKING_DIVISOR: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct PartialInput {
     pub(super) reservation: Permit,
-    /// The buffered bytes, while there is no reservation.
+    /// The bytes of a large multi that have arrived.
+    pub(super) multi: Permit,
+    /// The buffered bytes, while there is neither.
     pub(super) unreserved: usize,
     /// The bytes of an incomplete TLS record, which the server holds.
     undecrypted: usize,
@@ -52,7 +57,12 @@ impl ConnectionFlow {
         self.input.reservation.bytes()
     }
 
-    /// Meaningful only while the connection has a reservation or receives a long request.
+    /// The bytes of a large multi that have arrived.
+    pub(in crate::frontend) fn multi_input(&self) -> usize {
+        self.input.multi.bytes()
+    }
+
+    /// Meaningful only while the connection has a reservation, or receives a large multi or a long request.
     pub(in crate::frontend) fn last_input_progress(&self) -> MonoTime {
         self.input.progress.at
     }
@@ -80,14 +90,18 @@ impl Connection {
         if held < ALLOWANCE || !self.session.is_established() {
             return 0;
         }
-        match self.decoder.buffer().first_chunk() {
-            // A frame longer than the limit is not buffered here.
-            Some(length) if !self.decoder.is_streaming() => {
-                held.max(settings.max_multi_of(self).min(u32::from_be_bytes(*length) as usize))
-            }
+        match self.frame_len() {
+            Some(len) if len > settings.max_frame => 0,
+            Some(len) => held.max(len),
             // The buffer holds a path of a long setWatches, a compressed block or a record.
-            _ => settings.max_frame,
+            None => settings.max_frame,
         }
+    }
+
+    /// The length of the first buffered request.
+    fn frame_len(&self) -> Option<usize> {
+        let length = self.decoder.buffer().first_chunk().filter(|_| !self.decoder.is_streaming())?;
+        Some(u32::from_be_bytes(*length) as usize)
     }
 
     /// Records progress if a request was completed or [`ALLOWANCE`] bytes have arrived.
@@ -112,6 +126,25 @@ impl FlowControl {
     /// Whether connections wait for a reservation.
     pub(in crate::frontend) fn is_input_scarce(&self) -> bool {
         !self.input.waiting.is_empty()
+    }
+
+    /// Whether the large multis that are arriving have displaced another.
+    pub(in crate::frontend) fn has_refused_multi(&self) -> bool {
+        self.has_refused_multi
+    }
+
+    /// Decides whether the large multi of a connection may continue to arrive. The only one always may.
+    #[cold]
+    pub(in crate::frontend) fn admits_multi(
+        &mut self,
+        connection: &Connection,
+        settings: &FrontendSettings,
+    ) -> bool {
+        let used = self.multis.used();
+        let admits = used == connection.flow.input.multi.bytes()
+            || used as u64 <= settings.admission.headroom() / RESERVED_HEADROOM_DIVISOR;
+        self.has_refused_multi |= !admits;
+        admits
     }
 
     /// Returns the maximum number of bytes to read from a connection at once.
@@ -148,14 +181,25 @@ impl FlowControl {
         settings: &FrontendSettings,
         now: MonoTime,
     ) {
-        let PartialInput { reservation, unreserved, .. } = &connection.flow.input;
-        let is_idle = connection.held_input() + reservation.bytes() + unreserved == 0;
+        let PartialInput { reservation, multi, unreserved, .. } = &connection.flow.input;
+        let is_idle = connection.held_input() + reservation.bytes() + multi.bytes() + unreserved == 0;
         if connection.end.is_none() && (!is_idle || connection.decoder.is_streaming()) {
             self.recount_input(connection, settings, now);
         }
     }
 
     fn recount_input(&mut self, connection: &mut Connection, settings: &FrontendSettings, now: MonoTime) {
+        if connection.session.is_established()
+            && connection.frame_len().is_some_and(|len| len > settings.max_frame)
+        {
+            let is_new = connection.flow.input.multi.bytes() == 0;
+            if is_new {
+                self.release_input(connection);
+            }
+            let held = connection.held_input();
+            self.multis.resize(&mut connection.flow.input.multi, held);
+            return connection.note_input_progress(is_new, now);
+        }
         let is_kept = connection.flow.reserved_input() > 0
             && connection.flow.input.progress.received == connection.stats.received;
         // The grant itself may have ended the rationing, which would start again without the reservation.
@@ -178,6 +222,8 @@ impl FlowControl {
 
     pub(in crate::frontend) fn release_input(&mut self, connection: &mut Connection) {
         self.input.release(&mut connection.flow.input.reservation);
+        self.multis.release(&mut connection.flow.input.multi);
+        self.has_refused_multi &= self.multis.used() > 0;
         self.unreserved_input -= std::mem::take(&mut connection.flow.input.unreserved);
     }
 

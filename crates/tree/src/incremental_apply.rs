@@ -4,8 +4,8 @@
 //! see its changes; they check [`State::is_settled_at`]. A changed znode has the command's zxid, which is newer than
 //! the state's; after a delete, the parent has it. The few changes that leave no zxid are tracked separately.
 //!
-//! The size of a request bounds most commands. Only the tree bounds a recursive delete, the end of a session and the count for a new
-//! quota, so these can also be [suspended](apply_some) while their thread does other work.
+//! A long multi, a recursive delete, the end of a session and the count for a new quota can also be [suspended](apply_some) while
+//! their thread does other work.
 
 mod ending;
 
@@ -30,6 +30,9 @@ pub const STEP: usize = 64;
 const UNDO_DROP_STEP: usize = 16 * STEP;
 /// Znodes that are counted for a quota in one step. This only reads them.
 const COUNT_STEP: usize = 16 * STEP;
+/// The caller decodes a multi again each time that it resumes. So its operations are run in at most this many parts, and its rollback in
+/// parts of the same length.
+const MULTI_PARTS: usize = 4;
 
 /// Bytes of a path that take about as long as one operation. Deleting a znode visits all its ancestors.
 const PATH_BYTES_PER_OPERATION: usize = 256;
@@ -393,16 +396,20 @@ impl Multi {
     }
 
     /// Runs the operations that have no result yet, and undoes all if one fails. Returns `None` if it is suspended.
-    fn run(
+    fn run<H: StateLock>(
         &mut self,
-        hold: &mut impl StateLock,
+        hold: &mut H,
         requester: Requester<'_>,
         operations: &[Operation<'_>],
         changes: &mut Vec<Change>,
     ) -> Option<(Vec<MultiResult>, Vec<QuotaExceeded>)> {
         let Multi { noted, results, over_quota, removable, undo, removal, recount } = self;
         count_subtree(hold, recount)?;
-        let mut failed = None;
+        let (mut failed, mut steps) = (None, 0);
+        let mut pause = |hold: &mut H| {
+            steps += 1;
+            pause_or_suspend(hold).or((steps < operations.len() / scaled(STEP) / MULTI_PARTS).then_some(()))
+        };
         // A recursive delete makes steps of its own. A count ends its part, because later operations may read or change its subtree.
         let parts =
             operations[results.len()..].chunk_by(|a, b| !is_removal(a) && !is_removal(b) && !may_count(a));
@@ -433,21 +440,21 @@ impl Multi {
                 break;
             }
             count_subtree(hold, recount)?;
-            hold.pause();
+            pause(hold)?;
         }
+        let undo = undo.get_or_insert_with(|| hold.state().tree.take_undo());
         if let Some(error) = failed {
             *results = failed_multi(operations.len(), results.len(), error);
-        }
-        let mut undo = undo.take().unwrap_or_else(|| hold.state().tree.take_undo());
-        if failed.is_some() {
             changes.truncate(*noted);
             hold.state().change_log.roll_back();
             hold.state().apply_progress = ApplyProgress::Undoing;
-            while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
-                hold.pause();
+        }
+        if hold.state().apply_progress == ApplyProgress::Undoing {
+            while hold.state().tree.reverse_some(undo, scaled(STEP)) {
+                pause(hold)?;
             }
         } else {
-            while hold.state().tree.forget_some(&mut undo, scaled(UNDO_DROP_STEP)) {
+            while hold.state().tree.forget_some(undo, scaled(UNDO_DROP_STEP)) {
                 hold.pause();
             }
         }

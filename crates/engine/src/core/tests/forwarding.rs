@@ -247,6 +247,10 @@ fn the_leader_sends_heartbeats_during_a_long_command_and_expires_no_session_for_
         world.core(1).advance(now, now.get() as i64).unwrap();
     };
     advance(&mut world);
+    assert!(world.core(1).will_resume_command(), "the multi is suspended too");
+    while world.core(1).will_resume_command() {
+        advance(&mut world);
+    }
     world.ask_session(2);
     world.settle();
     let (now, owner) = (world.now, world.core(1).replica.state().read().ephemeral_owners().next().unwrap());

@@ -24,6 +24,7 @@ public class Bystanders {
     private static int expiries;
     private static long reconnected;
     private static long longestGap;
+    private static long slowestWrite;
     private static long lastWrite = since;
 
     private static synchronized void observe(WatchedEvent event) {
@@ -37,28 +38,30 @@ public class Bystanders {
         }
     }
 
-    private static synchronized void wrote() {
+    private static synchronized void wrote(long sent) {
         long now = System.nanoTime();
+        slowestWrite = Math.max(slowestWrite, now - sent);
         longestGap = Math.max(longestGap, now - lastWrite);
         lastWrite = now;
     }
 
-    private static void replied(int code) {
+    private static void replied(int code, long sent) {
         if (code == KeeperException.Code.OK.intValue()) {
-            wrote();
+            wrote(sent);
         }
     }
 
     private static synchronized String report(List<ZooKeeper> clients) {
         long sinceWrite = System.nanoTime() - lastWrite;
-        wrote();
+        wrote(System.nanoTime());
         long absent = clients.stream().filter(client -> !client.getState().isConnected()).count();
         String report = String.format(
-            "{\"disconnects\": %d, \"expiries\": %d, \"absent\": %d, \"reconnected_ms\": %d, \"write_gap_ms\": %d, \"since_write_ms\": %d}",
-            disconnects, expiries, absent, reconnected / 1_000_000, longestGap / 1_000_000, sinceWrite / 1_000_000);
+            "{\"disconnects\": %d, \"expiries\": %d, \"absent\": %d, \"reconnected_ms\": %d, \"write_gap_ms\": %d, \"since_write_ms\": %d,"
+                + " \"slowest_write_ms\": %d}",
+            disconnects, expiries, absent, reconnected / 1_000_000, longestGap / 1_000_000, sinceWrite / 1_000_000, slowestWrite / 1_000_000);
         since = System.nanoTime();
         disconnects = expiries = 0;
-        reconnected = longestGap = 0;
+        reconnected = longestGap = slowestWrite = 0;
         return report;
     }
 
@@ -80,11 +83,13 @@ public class Bystanders {
                 try {
                     if (isAsynchronous) {
                         client.getData(path, true, (code, name, context, data, stat) -> { }, null);
-                        client.setData(path, new byte[100], -1, (code, name, context, stat) -> replied(code), null);
+                        long sent = System.nanoTime();
+                        client.setData(path, new byte[100], -1, (code, name, context, stat) -> replied(code, sent), null);
                     } else {
                         client.getData(path, true, null);
+                        long sent = System.nanoTime();
                         client.setData(path, new byte[100], -1);
-                        wrote();
+                        wrote(sent);
                     }
                 } catch (KeeperException.ConnectionLossException | KeeperException.SessionExpiredException e) {
                     // The watcher counts these.

@@ -405,7 +405,7 @@ impl Core {
         // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
         // loss and stops.
         self.replicator.send_heartbeats();
-        self.campaigns.linked(view!(self), now);
+        self.campaigns.linked(node, view!(self), now);
     }
 
     /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has

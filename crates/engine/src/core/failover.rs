@@ -1,10 +1,11 @@
-//! The timing of elections: fast in a new cluster and after the leader's process has exited.
+//! The timing of elections: fast in a new cluster, when a majority returns, and after the leader's process has exited.
 //!
 //! The sockets of a process close when it exits, and the followers redial. If the connection is refused, they campaign in turn. A host
 //! failure is detected by the election timeout instead. Followers keep their clients connected in both cases.
 //!
 //! Invariant: a campaign starts only while no leader is known, so that none is deposed.
 
+use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{LogIndex, NodeId, Term};
 
@@ -39,9 +40,17 @@ impl Campaigns {
         self.schedule(Some(leader), view, now);
     }
 
-    /// Handles a new link. A new cluster has no leader to wait for. If only this server is new, the others refuse its pre-vote.
-    pub(super) fn linked(&mut self, view: &View<'_>, now: MonoTime) {
-        if (view.replicator.last_index(), view.replicator.term()) == BOOTSTRAPPED && self.0.is_none() {
+    /// Handles a new link. A new cluster has no leader to wait for, and neither has a majority that the link has just restored. If only
+    /// this server is new, or was away, the others refuse its pre-vote.
+    pub(super) fn linked(&mut self, node: NodeId, view: &View<'_>, now: MonoTime) {
+        let has_majority = |counts: &dyn Fn(NodeId) -> bool| {
+            Quorum::holds(view.peers.voters(), |&voter| view.peers.is_own_or_up(voter) && counts(voter))
+        };
+        let is_new = (view.replicator.last_index(), view.replicator.term()) == BOOTSTRAPPED;
+        let is_restored = view.replicator.leader().is_none()
+            && has_majority(&|_| true)
+            && !has_majority(&|voter| voter != node);
+        if (is_new || is_restored) && self.0.is_none() {
             // The delay is for the other links, and for the one in the opposite direction.
             self.schedule(None, view, now + CAMPAIGN_STAGGER_MS);
         }

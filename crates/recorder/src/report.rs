@@ -1,6 +1,7 @@
 //! The recorder's reports, as the types of [`ostler_diagnosis`] and as JSON (protocol, "Session records"). Fields are only
 //! added; a change of meaning is a new version.
 
+use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 
 use ostler_diagnosis::{
@@ -201,6 +202,30 @@ impl Recorder {
         // Callers repeat this step at once, and would take the lock again before a waiting thread has woken.
         MutexGuard::unlock_fair(records);
         live.next().map(|(id, _)| id)
+    }
+
+    /// Like [`live`](Self::live), but examines only the sessions that this server has served, and visits those that it first served in
+    /// `period`.
+    pub fn first_served(
+        &self,
+        state: &State,
+        (first, limit): (SessionId, usize),
+        period: RangeInclusive<i64>,
+        mut visit: impl FnMut(Listed),
+    ) -> Option<SessionId> {
+        let records = self.records.lock();
+        let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
+        let mut served = records.histories.range(first..);
+        for (&id, history) in served.by_ref().take(limit) {
+            if history.0.first().is_some_and(|it| period.contains(&it.opened_ms))
+                && let Some(row) = state.session(id)
+            {
+                visit(records.listed_live(id, row, state, now_ms));
+            }
+        }
+        let next = served.next().map(|(&id, _)| id);
+        MutexGuard::unlock_fair(records);
+        next
     }
 
     /// Returns the ids of ended sessions, unordered, in two groups: those closed by their clients, and all others.

@@ -179,7 +179,7 @@ pub(crate) fn opened_sessions(
     server: &ServerHandle,
 ) -> Option<Vec<(i64, Client)>> {
     let new = |listed: Listed| {
-        let opened_ms = listed.opened_ms.filter(|&at_ms| from_ms < at_ms && at_ms <= until_ms)?;
+        let opened_ms = listed.opened_ms?;
         let address = listed.peer?.parse::<SocketAddr>().ok()?.ip().to_canonical();
         Some((
             opened_ms,
@@ -189,7 +189,12 @@ pub(crate) fn opened_sessions(
     let (mut opened, mut next) = (Vec::new(), Some(SessionId(i64::MIN)));
     while let Some(first) = next.filter(|_| opened.len() < MAX_OPENED) {
         let state = server.state.read().ok()?;
-        next = server.recorder.live(&state, first, SESSIONS_PER_LOCK, |listed| opened.extend(new(listed)));
+        next = server.recorder.first_served(
+            &state,
+            (first, SESSIONS_PER_LOCK),
+            from_ms + 1..=until_ms,
+            |listed| opened.extend(new(listed)),
+        );
     }
     Some(opened)
 }

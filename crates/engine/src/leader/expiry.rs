@@ -24,8 +24,6 @@ mod sender_clock;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::threshold::scaled;
 use ostler_types::time::{Millis, MonoTime};
@@ -166,7 +164,8 @@ impl Leases {
 pub(crate) struct Expiry {
     /// This server's slot.
     server: Slot,
-    sessions: HashMap<SessionId, Liveness, FixedState>,
+    /// A hash table of a million would stall the core each time that it doubles.
+    sessions: BTreeMap<SessionId, Liveness>,
     /// Time of the next check of each session.
     deadlines: Deadlines,
     /// Overdue sessions, ordered by deadline.
@@ -203,7 +202,7 @@ impl Expiry {
     pub(crate) fn new(server: Slot, settings: &ExpirySettings, leases: Leases, now: MonoTime) -> Self {
         Expiry {
             server,
-            sessions: HashMap::default(),
+            sessions: BTreeMap::new(),
             deadlines: Deadlines::default(),
             over: Deadlines::default(),
             rate_limit: ExpiryRateLimiter::new(settings.per_second, now),
@@ -462,8 +461,10 @@ impl Expiry {
         self.check_due(now);
         debug_assert!(self.late <= self.sessions.len(), "invariant 8: only tracked sessions count as late");
         let mut available = self.rate_limit.available(now).min(ROUND_EXPIRIES);
-        while available > 0 {
-            let Some((due, session)) = self.over.pop_due(now) else { return };
+        for _ in 0..scaled(ROUND_CHECKS) {
+            let Some((due, session)) = (available > 0).then(|| self.over.pop_due(now)).flatten() else {
+                return;
+            };
             // The session may have been heard meanwhile.
             if self.check_session(due, session, now) != Some(ExpiryCheck::Overdue) {
                 continue;

@@ -35,7 +35,7 @@ pub use self::loss_group::{LossEvent, LostSession};
 pub use self::notices::{Notice, NoticeKind};
 pub use self::observation::{Alarm, AlarmKind, Burst, BurstKind, SlowedClient, Witnesses};
 use self::observation::{Fact, Observation};
-pub use self::observer::{Member, Observer, Reading};
+pub use self::observer::{Member, Observer, Reading, SLOWDOWN_GAP_MS};
 use self::outages::Evidence;
 pub use self::recovery::{Client, Ephemeral, Listing, Recovery, RecoveryState, ZnodeRecovery};
 pub use self::service::Slowdown;

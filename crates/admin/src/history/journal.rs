@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ostler_diagnosis::events::{Journal, Observer, Slowdown};
+use ostler_diagnosis::events::{Journal, Observer};
 use ostler_platform::clock;
 use ostler_types::{SessionId, Term};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ pub struct History {
     pub(super) exchange: Mutex<Exchange>,
     pub(super) recorded: Mutex<Recorded>,
     /// The slowdowns that the log has reported.
-    pub(super) logged: Mutex<Vec<Slowdown>>,
+    pub(super) logged: Mutex<super::logged_slowdowns::LoggedSlowdowns>,
 }
 
 #[derive(Default)]

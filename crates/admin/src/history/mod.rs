@@ -9,6 +9,7 @@
 pub(crate) mod charts;
 pub(crate) mod exchange;
 mod journal;
+mod logged_slowdowns;
 pub(crate) mod lost_sessions;
 mod reading;
 mod refusals;

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use ostler_datadir::lost_data;
-use ostler_diagnosis::events::{Observer, Slowdown};
+use ostler_diagnosis::events::Observer;
 use ostler_engine::TransferReason;
 use ostler_peers::Asked;
 use ostler_platform::clock;
@@ -132,19 +132,9 @@ fn observe(history: &History) {
         observer.observe(&mut history.journal.lock(), &reading);
     }
     charts::sample(history, reading.now_ms);
-    let before = std::mem::replace(&mut *history.logged.lock(), slowdowns.clone());
-    log_changes(&before, &slowdowns);
-}
-
-fn log_changes(before: &[Slowdown], now: &[Slowdown]) {
-    for new in now.iter().filter(|new| {
-        !before
-            .iter()
-            .any(|old| old.is_same(new) && (old.cause == new.cause || old.duration_ms >= new.duration_ms))
-    }) {
-        tracing::warn!("{}; {}", new.condition(), new.remedy);
-    }
-    if now.is_empty() && !before.is_empty() {
+    let (begun, has_ended) = history.logged.lock().observe(slowdowns, reading.now_ms);
+    begun.iter().for_each(|new| tracing::warn!("{}; {}", new.condition(), new.remedy));
+    if has_ended {
         tracing::info!("the slowdown has ended");
     }
 }

@@ -16,7 +16,7 @@ const FIRST_LINK_MS: i64 = 5_000;
 /// An alarm or a burst that recurs within this time continues the previous observation.
 pub(super) const COALESCE_MS: i64 = 60_000;
 /// The same for a slowdown.
-const SLOWDOWN_GAP_MS: i64 = 10_000;
+pub const SLOWDOWN_GAP_MS: i64 = 10_000;
 /// Interval at which open observations are extended, which protects them from eviction.
 const RENEW_MS: i64 = 600_000;
 /// Number of slowed clients that are followed for each cause. A place is reused only after [`COALESCE_MS`].

@@ -69,7 +69,8 @@ pub(super) fn events(journal: &Journal, evidence: &Evidence<'_>) -> Vec<Event> {
         journal,
         |seen| Some((slowdown(seen)?, evidence.span(seen))),
         |known, next, span| {
-            known.subject.is_same(next) && (known.span.is_ongoing || span.from_ms <= known.span.until_ms)
+            known.subject.is_same(next)
+                && (known.span.is_ongoing || span.from_ms <= known.span.until_ms + super::SLOWDOWN_GAP_MS)
         },
         |worst, next| *worst = std::cmp::max_by_key(*worst, next, |it| it.duration_ms),
     );

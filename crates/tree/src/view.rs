@@ -133,9 +133,13 @@ impl<'s> View<'s> {
         self.identity(znode).name_bytes()
     }
 
+    pub fn parent(&self, znode: ZnodeKey) -> Option<ZnodeKey> {
+        self.identity(znode).parent().map(ZnodeKey)
+    }
+
     /// The path. That of the root is empty.
     pub fn path(&self, znode: ZnodeKey) -> String {
-        let line = std::iter::successors(Some(znode), |&at| self.identity(at).parent().map(ZnodeKey));
+        let line = std::iter::successors(Some(znode), |&at| self.parent(at));
         let mut names: Vec<&str> = line.map(|at| self.name(at)).collect();
         names.reverse();
         names.join("/")

@@ -3,6 +3,10 @@
 //! The table may change between two pages. A watch that exists throughout a scan is reported at least once. Closed
 //! connections are omitted.
 
+use std::hash::BuildHasher as _;
+
+use foldhash::quality::FixedState;
+
 use crate::paths::PathId;
 use crate::shared::{Shared, SharedId};
 use crate::watcher::WatcherId;
@@ -47,6 +51,21 @@ impl WatchTable {
         cursor: u32,
         visits: usize,
     ) -> (Vec<(String, usize)>, Option<u32>) {
+        self.scan(modes, cursor, visits, |(directory, name), watchers| ([directory, name].concat(), watchers))
+    }
+
+    /// Like [`scan_paths`](Self::scan_paths), with a hash for each path that is the same in all tables.
+    pub fn scan_hashes(&self, modes: Modes, cursor: u32, visits: usize) -> (Vec<u64>, Option<u32>) {
+        self.scan(modes, cursor, visits, |parts, _| FixedState::default().hash_one(parts))
+    }
+
+    fn scan<T>(
+        &self,
+        modes: Modes,
+        cursor: u32,
+        visits: usize,
+        item: impl Fn((&str, &str), usize) -> T,
+    ) -> (Vec<T>, Option<u32>) {
         let (mut page, mut work) = (Vec::new(), 0);
         for path in cursor..self.paths.id_limit() {
             if work >= visits {
@@ -68,9 +87,9 @@ impl WatchTable {
                 },
             };
             if is_held {
-                let text = self.paths.text(path);
-                work += text.len() / BYTES_PER_VISIT;
-                page.push((text, watchers));
+                let parts = self.paths.parts(path);
+                work += (parts.0.len() + parts.1.len()) / BYTES_PER_VISIT;
+                page.push(item(parts, watchers));
             }
         }
         (page, None)

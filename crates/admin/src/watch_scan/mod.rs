@@ -8,7 +8,6 @@ mod by_session;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 
 use ostler_engine::{ConnId, Modes, WatchTable};
@@ -100,15 +99,21 @@ pub(crate) fn totals(tables: &impl Tables) -> WatchTotals {
     let watchers = data_watchers(tables);
     let sessions: BTreeSet<SessionId> = watchers.iter().map(|watcher| watcher.session).collect();
     // Several tables may have the same path. Hashes take a fraction of the memory of the paths.
-    let (hasher, wanted) = (RandomState::new(), 1 + path_bound(tables) * 2 * size_of::<u64>());
+    let watching = BTreeSet::from_iter(watchers.iter().map(|watcher| watcher.table));
+    let wanted = 1 + path_bound(tables) * 2 * size_of::<u64>();
     let passes = wanted.div_ceil(tables.window(wanted)) as u64;
     let paths_in_pass = |pass| {
         let mut hashes = Vec::new();
-        for table in 0..tables.count() {
-            let all = paths_in(tables, table, Modes::DATA_TABLE).map(|(path, _)| hasher.hash_one(path));
-            hashes.extend(all.filter(|hash| hash % passes == pass));
-            hashes.sort_unstable();
-            hashes.dedup();
+        for &table in &watching {
+            // A hash costs a tenth of a copy.
+            let scan =
+                |watches: &WatchTable, from| watches.scan_hashes(Modes::DATA_TABLE, from, 10 * STEP_VISITS);
+            let may_repeat = !hashes.is_empty();
+            hashes.extend(pages(tables, table, scan).filter(|hash| hash % passes == pass));
+            if may_repeat {
+                hashes.sort_unstable();
+                hashes.dedup();
+            }
         }
         hashes.len() as u64
     };
@@ -147,11 +152,19 @@ fn data_watchers(tables: &impl Tables) -> Vec<DataWatcher> {
 
 /// The paths of a table on which any of `modes` is held, each with an upper bound for its number of watchers.
 fn paths_in(tables: &impl Tables, table: usize, modes: Modes) -> impl Iterator<Item = (String, usize)> {
+    pages(tables, table, move |watches, from| watches.scan_paths(modes, from, STEP_VISITS))
+}
+
+/// The items of all pages that `scan` reads from a table.
+fn pages<T: Send + 'static>(
+    tables: &impl Tables,
+    table: usize,
+    scan: impl Fn(&WatchTable, u32) -> (Vec<T>, Option<u32>) + Copy + Send + 'static,
+) -> impl Iterator<Item = T> {
     let mut cursor = Some(0);
     let pages = std::iter::from_fn(move || {
         let from = cursor?;
-        let (page, next) =
-            tables.step(table, move |watches, _| watches.scan_paths(modes, from, STEP_VISITS))?;
+        let (page, next) = tables.step(table, move |watches, _| scan(watches, from))?;
         cursor = next;
         Some(page)
     });

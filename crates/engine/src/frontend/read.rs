@@ -246,9 +246,13 @@ impl Frontend {
         let mut result = Ok(());
         match &decoded {
             Request::GetEphemerals { .. } => {
-                let cursor =
-                    ReadCursor::new(request, self.connections[id].session.id(), self.settings.limits);
-                if let Attempt::Long { .. } = self.reply_at_once(cx, request, ReplyForm::Single, None, cursor)
+                let session = self.connections[id].session.id();
+                let cursor = ReadCursor::new(request, session, self.settings.limits);
+                if cx.state.ephemeral_count_of(session) > self.settings.children_at_once
+                    || matches!(
+                        self.reply_at_once(cx, request, ReplyForm::Single, None, cursor),
+                        Attempt::Long { .. }
+                    )
                 {
                     return Err(Stop::LongReply(Box::new(Outline::new(request.operation, &self.settings))));
                 }

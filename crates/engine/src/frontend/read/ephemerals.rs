@@ -12,8 +12,33 @@ const COMPARISONS_PER_VISIT: usize = 2;
 #[derive(Clone)]
 pub(super) struct EphemeralList {
     session: SessionId,
-    prefix: Box<str>,
+    prefix: Prefix,
     stage: Stage,
+}
+
+/// The start of the paths that are wanted.
+#[derive(Clone)]
+struct Prefix {
+    text: Box<str>,
+    /// The parent of the last znode, and the position in `text` at which the names of its children start. That is `None` if the
+    /// parent's own path differs.
+    last: Option<(Option<ZnodeKey>, Option<usize>)>,
+}
+
+impl Prefix {
+    fn matches(&mut self, znode: ZnodeKey, view: &View<'_>, part: &mut Part<'_>) -> bool {
+        if self.text.is_empty() {
+            return true;
+        }
+        let parent = view.parent(znode);
+        let (_, names_at) =
+            *self.last.insert(self.last.filter(|last| last.0 == parent).unwrap_or_else(|| {
+                let directory = parent.map_or_else(String::new, |parent| path_of(parent, view, part)) + "/";
+                let shared = directory.len().min(self.text.len());
+                (parent, (directory.as_bytes()[..shared] == self.text.as_bytes()[..shared]).then_some(shared))
+            }));
+        names_at.is_some_and(|at| view.name_bytes(znode).starts_with(&self.text.as_bytes()[at..]))
+    }
 }
 
 #[derive(Clone)]
@@ -28,7 +53,8 @@ impl EphemeralList {
         // Java's `trim`: control characters too, but none beyond ASCII.
         let is_all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
         let stage = Stage::Finding { cursor: ScanCursor::default(), found: Vec::new() };
-        EphemeralList { session, prefix: if is_all { "" } else { prefix }.into(), stage }
+        let prefix = Prefix { text: if is_all { "" } else { prefix }.into(), last: None };
+        EphemeralList { session, prefix, stage }
     }
 
     /// Fills a part, and adds the ephemerals that it examines to `counted`. Returns whether the reply is complete.
@@ -38,7 +64,7 @@ impl EphemeralList {
                 Stage::Finding { cursor, found } => match view.scan_ephemerals(self.session, cursor) {
                     Some(Some(znode)) => {
                         *counted += 1;
-                        if self.prefix.is_empty() || path_of(znode, view, part).starts_with(&*self.prefix) {
+                        if self.prefix.matches(znode, view, part) {
                             found.push(znode);
                         }
                     }

@@ -613,7 +613,7 @@ impl Server {
         FrontendSettings {
             server: self.id.into(),
             max_frame,
-            max_keeper_multi: 0,
+            max_keeper_multi: 2 * max_frame,
             limits: Limits { max_field_bytes: max_frame },
             session_timeout_ms: SESSION_TIMEOUT_MS,
             outstanding_limit: self.bounds.outstanding,

@@ -84,6 +84,7 @@ impl World {
         let is_tick = process.turns.tick(&mut process.core, is_inline, now);
         if is_tick {
             process.core.update_memory_shortage(is_short, now);
+            process.core.update_capacity(if is_short { 0 } else { 1 << 40 }, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
             process.core.update_disk_space(!process.gate.has_capacity(), now);
             process.gate.set_quorum_space(

@@ -79,3 +79,40 @@ impl Frontend {
         self.run_ready(Drained(state), now);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ostler_tree::Change;
+    use ostler_types::{EventType, Zxid, open_acl};
+    use ostler_wire::Request;
+
+    use crate::frontend::tests::{START, answers, send, with_session};
+    use crate::shared::inbox::{Publication, Published};
+
+    #[test]
+    fn an_event_that_another_thread_publishes_while_a_read_waits_for_the_lock_precedes_the_reply() {
+        let (mut frontend, inbox, id) = with_session();
+        let exists = |watch| Request::Exists { path: "/a".into(), watch };
+        send(&mut frontend, id, &exists(true), START);
+        answers(&mut frontend, id);
+        std::thread::scope(|scope| {
+            // The core holds this turn together with the write lock.
+            let _turn = inbox.turnstile.enter();
+            scope.spawn(|| send(&mut frontend, id, &exists(false), START));
+            while !inbox.turnstile.has_waiter() {
+                std::thread::yield_now();
+            }
+            let change = Change {
+                event: EventType::NodeCreated,
+                path: "/a".into(),
+                zxid: Zxid(6),
+                acl: open_acl().into(),
+            };
+            inbox.push(Publication { zxid: Zxid(6), items: vec![Published::Changed(Arc::new(change))] });
+        });
+        let has_body = Vec::from_iter(answers(&mut frontend, id).iter().map(|(_, body)| !body.is_empty()));
+        assert_eq!(has_body, [true, false], "the event, then the reply");
+    }
+}

@@ -3,7 +3,7 @@
 use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::keeper::{self, KeeperOp, OUT_OF_MEMORY};
 use ostler_wire::multi::{OpResult, ReadOp};
-use ostler_wire::{Limits, OpCode, ReplyHeader, Request, Response};
+use ostler_wire::{Limits, OpCode, ReplyHeader, Request, RequestHeader, Response};
 
 use super::workload::{self, PAIR, Purpose, RequestTag};
 use super::{Sent, header_of};
@@ -15,6 +15,14 @@ use crate::promises::{CheckResult, violation};
 use crate::world::World;
 
 const NO_LIMIT: Limits = Limits { max_field_bytes: usize::MAX };
+
+impl Sent {
+    /// Whether this is a large multi with the error for a member whose memory is short or unknown.
+    fn is_refused_multi(&self, header: ReplyHeader, max_frame: usize) -> bool {
+        let is_large = self.op == OpCode::Multi && RequestHeader::BYTES + self.body.len() > max_frame;
+        is_large && header.err == ErrorCode::BadArguments.code()
+    }
+}
 
 impl World {
     pub(super) fn frame_received(&mut self, client: usize, payload: &[u8]) {
@@ -76,6 +84,7 @@ impl World {
                 let sent = state.pending.pop_front().expect("checked above");
                 let may_be_refused = header.err == ErrorCode::ThrottledOp.code()
                     || header.err == OUT_OF_MEMORY
+                    || sent.is_refused_multi(header, self.max_frame)
                     || sent.is_metered() && header.err == ErrorCode::QuotaExceeded.code();
                 if matches!(sent.what, Purpose::Write(_)) && !may_be_refused {
                     checkers.fifo.placed(client, zxid, previous)?;
@@ -194,6 +203,11 @@ impl World {
     /// the log, and for a write refused for lack of capacity.
     fn error_of(&self, client: usize, sent: &Sent, header: ReplyHeader) -> i32 {
         let state = &self.clients[client];
+        let is_logged =
+            || self.promises.model.transactions.get(&header.zxid.0).is_some_and(|it| it.body == sent.body);
+        if sent.is_refused_multi(header, self.max_frame) && !is_logged() {
+            return ErrorCode::ThrottledOp.code();
+        }
         if !state.has_keepers_codes() {
             return header.err;
         }

@@ -97,6 +97,20 @@ fn an_outage_that_the_leader_survives_during_a_backoff_costs_no_session() {
 }
 
 #[test]
+fn a_follower_that_is_cut_off_during_a_backoff_drops_its_client_before_the_expiry() {
+    run(3, |run| {
+        run.open(&run.servers(), seconds(30));
+        (0..4).for_each(|_| _ = failover(run));
+        let follower = run.followers()[0];
+        let session = run.open(&[follower], TIMEOUT);
+        run.isolate(follower, 5 * TIMEOUT);
+        let served = run.time_until("a disconnect", |run| !run.is_connected(session));
+        assert!(served < TIMEOUT && run.is_alive(session), "{served:?}");
+        run.time_until_expiry(session);
+    });
+}
+
+#[test]
 fn an_exit_of_the_leader_neither_starts_a_backoff_nor_waits_for_one() {
     let exit = |run: &mut Script| {
         let (leader, elected) = (run.leader(), run.led_since());

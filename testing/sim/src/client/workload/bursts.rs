@@ -16,6 +16,8 @@ const DEEP: u64 = 300;
 const MAX_DEPTH: u64 = 120;
 /// Maximum size of an operation that creates a znode with its own ACL.
 const OP_BYTES: usize = 104;
+/// With a request size limit up to this, the large multis of Keeper's clients are cheap enough to be frequent.
+const SHORT_FRAME: usize = 16 << 10;
 /// Maximum number of znodes that one request creates.
 const MOST_ZNODES: usize = 2_000;
 /// Maximum number of watches in one setWatches request. Servers process them as they arrive.
@@ -30,7 +32,13 @@ impl World {
     /// Starts a burst with a small probability. Returns whether it did.
     pub(super) fn may_burst(&mut self, client: usize) -> bool {
         if self.random.below(DEEP) == 0 {
-            self.pipeline_deeply(client);
+            let may_exceed = self.clients[client].keeper.is_some() && self.max_frame <= SHORT_FRAME;
+            if may_exceed && self.random.chance(50) {
+                self.rare("multis beyond the request size limit");
+                self.create_in_one_multi(client, (3 * self.max_frame / 2 / OP_BYTES) as u64);
+            } else {
+                self.pipeline_deeply(client);
+            }
             return true;
         }
         if self.random.below(RARE) > 0 {
@@ -63,10 +71,14 @@ impl World {
     /// Sends a multi that creates as many ephemerals as fit, each with its own ACL, and may fail at the end. Servers
     /// apply the multi, and later the session's close, incrementally.
     fn create_many(&mut self, client: usize) {
-        let mark = self.next_mark(client);
-        let text = mark.text();
         let most = (self.max_frame / OP_BYTES).min(MOST_ZNODES);
         let count = self.random.between(most as u64 / 4, most as u64);
+        self.create_in_one_multi(client, count);
+    }
+
+    fn create_in_one_multi(&mut self, client: usize, count: u64) {
+        let mark = self.next_mark(client);
+        let text = mark.text();
         let path = format!("{ANYTHING}/many-");
         let one = |number: u64| {
             let own = AclEntry {

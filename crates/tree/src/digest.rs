@@ -137,10 +137,11 @@ pub(crate) fn of_session(id: SessionId, row: &Session) -> u64 {
     put(&row.sequence.0.to_be_bytes());
     let digest = xxh3_64_with_seed(&bytes, row.in_doubt.as_ref().map_or(0, |record| record.digest()));
     // Defaults are not counted, so that older releases compute the same digest.
-    let digest = match row.next_secret {
+    let digest = match &row.next_secret {
         NextSecret::None => digest,
         NextSecret::Due => xxh3_64(&digest.to_be_bytes()),
-        NextSecret::Offered { newest, before } => {
+        NextSecret::Offered(offered) => {
+            let crate::OfferedSecrets { newest, before } = **offered;
             xxh3_64(&[&digest.to_be_bytes()[..], &newest, &before].concat())
         }
     };

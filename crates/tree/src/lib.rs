@@ -108,7 +108,7 @@ pub use scan::ScanCursor;
 pub use scan::child_page::{ChildPage, Names, Selection};
 pub use scan::search::{Match, Search, SearchScope};
 pub use scan::subtree_sizes::{SubtreeSize, SubtreeSizes};
-pub use session::{NextSecret, SecretChange, Session, session_id};
+pub use session::{NextSecret, OfferedSecrets, SecretChange, Session, session_id};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
 pub use tenants::{SizeLimits, TENANTS_ROOT, Tenant, TenantError, TenantWrite, Tenants};

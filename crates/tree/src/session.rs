@@ -32,21 +32,29 @@ pub struct Session {
 
 /// State of a session's secret rotation. The secret of a session imported from Apache ZooKeeper can be computed from
 /// the session id, which every ephemeral znode exposes, so the client gets a new secret when it reconnects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NextSecret {
     /// No rotation is needed.
     None,
     /// The next attach offers a new one.
     Due,
-    /// The client was sent a new secret with the hash `newest`, and possibly an earlier one, `before`. Either may have
-    /// been lost, and a request with the old secret may arrive late, so all are accepted until the client presents a
-    /// new one.
-    Offered {
-        /// Hash of the newest secret that was sent.
-        newest: [u8; 32],
-        /// Hash of the one sent before it; the same hash if there was none.
-        before: [u8; 32],
-    },
+    /// The client was sent a new secret, and possibly an earlier one. Either may have been lost, and a request with the old secret may
+    /// arrive late, so all are accepted until the client presents a new one. The box keeps the rows of all other sessions small.
+    Offered(Box<OfferedSecrets>),
+}
+
+/// The hashes of the secrets that a client was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OfferedSecrets {
+    pub newest: [u8; 32],
+    /// The same hash if there was no earlier one.
+    pub before: [u8; 32],
+}
+
+impl NextSecret {
+    pub fn offered(newest: [u8; 32], before: [u8; 32]) -> NextSecret {
+        NextSecret::Offered(Box::new(OfferedSecrets { newest, before }))
+    }
 }
 
 /// The effect of an attach on a session's secret.

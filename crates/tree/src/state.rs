@@ -339,14 +339,14 @@ impl State {
             row.sequence = Sequence(0);
             row.timeout_ms = timeout_ms;
             row.server = server;
-            match (secret, row.next_secret) {
-                (SecretChange::Offer(newest), NextSecret::Offered { newest: before, .. }) => {
-                    row.next_secret = NextSecret::Offered { newest, before };
+            match (secret, &row.next_secret) {
+                (SecretChange::Offer(newest), NextSecret::Offered(before)) => {
+                    row.next_secret = NextSecret::offered(newest, before.newest);
                 }
                 (SecretChange::Offer(hash), _) => {
-                    row.next_secret = NextSecret::Offered { newest: hash, before: hash };
+                    row.next_secret = NextSecret::offered(hash, hash);
                 }
-                (SecretChange::Confirm(hash), NextSecret::Offered { .. }) => {
+                (SecretChange::Confirm(hash), NextSecret::Offered(_)) => {
                     (row.secret_hash, row.next_secret) = (hash, NextSecret::None);
                 }
                 (SecretChange::Confirm(_), _) => is_fenced_move = true,

@@ -356,7 +356,7 @@ pub(super) fn put_session(out: &mut Vec<u8>, id: SessionId, row: &Session) {
         row;
     let version = match (program, next_secret, in_doubt) {
         (Some(_), _, _) => SESSION_OF_PROGRAM,
-        (None, NextSecret::Due | NextSecret::Offered { .. }, _) => SESSION_WITH_NEXT_SECRET,
+        (None, NextSecret::Due | NextSecret::Offered(_), _) => SESSION_WITH_NEXT_SECRET,
         (None, NextSecret::None, Some(_)) => SESSION_IN_DOUBT,
         (None, NextSecret::None, None) => VERSION,
     };
@@ -368,7 +368,8 @@ pub(super) fn put_session(out: &mut Vec<u8>, id: SessionId, row: &Session) {
         match next_secret {
             NextSecret::None => {}
             NextSecret::Due => out.push(0),
-            NextSecret::Offered { newest, before } => {
+            NextSecret::Offered(offered) => {
+                let crate::OfferedSecrets { newest, before } = &**offered;
                 out.push(1);
                 out.extend_from_slice(newest);
                 out.extend_from_slice(before);
@@ -417,10 +418,9 @@ pub(super) fn session(payload: &[u8], version: u8) -> Option<(SessionId, Session
         let mut next_secret = NextSecret::None;
         if has_next_secret {
             next_secret = match fields.bool()? {
-                true => NextSecret::Offered {
-                    newest: fields.take(32)?.try_into().ok()?,
-                    before: fields.take(32)?.try_into().ok()?,
-                },
+                true => {
+                    NextSecret::offered(fields.take(32)?.try_into().ok()?, fields.take(32)?.try_into().ok()?)
+                }
                 false => NextSecret::Due,
             };
         }

@@ -9,7 +9,7 @@ use crate::support::writes::{create, write};
 #[test]
 fn the_old_secret_and_the_last_two_offers_count_until_the_client_shows_a_new_one() {
     let (mut state, session) = (world(), session_id(1));
-    let offered = |newest, before| NextSecret::Offered { newest: [newest; 32], before: [before; 32] };
+    let offered = |newest, before| NextSecret::offered([newest; 32], [before; 32]);
     for (seen, (secret, counts, next)) in (1..).map(Generation).zip([
         (SecretChange::Offer([5; 32]), 1, offered(5, 5)),
         (SecretChange::Offer([6; 32]), 1, offered(6, 5)),
@@ -18,7 +18,7 @@ fn the_old_secret_and_the_last_two_offers_count_until_the_client_shows_a_new_one
     ]) {
         state.apply(&Command::Attach { session, seen, timeout_ms: 5_000, server: Slot(1), secret }, None);
         let row = state.session(session).unwrap();
-        assert_eq!((row.secret_hash, row.next_secret), ([counts; 32], next), "{secret:?}");
+        assert_eq!((row.secret_hash, &row.next_secret), ([counts; 32], &next), "{secret:?}");
     }
 }
 

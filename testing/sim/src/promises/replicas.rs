@@ -177,9 +177,9 @@ fn session(there: &ostler_tree::Session, due: &Session, model: &Model) -> Compar
     same("timeout", there.timeout_ms, due.timeout_ms)?;
     same("server", there.server.0, due.server)?;
     same("last write", (there.generation.0, there.sequence.0), (due.generation, due.sequence))?;
-    let offered = match there.next_secret {
+    let offered = match &there.next_secret {
         NextSecret::None => None,
-        NextSecret::Offered { newest, before } => Some((newest, before)),
+        NextSecret::Offered(offered) => Some((offered.newest, offered.before)),
         NextSecret::Due => {
             return Err("a pending new secret, like a session imported from ZooKeeper".to_owned());
         }

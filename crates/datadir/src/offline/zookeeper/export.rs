@@ -113,8 +113,8 @@ pub fn export_zookeeper(options: &ExportOptions, progress: Tell<'_>) -> Result<E
 
 /// Whether the last password that was sent to the client is the one that ZooKeeper derives.
 fn is_resumable(id: SessionId, session: &Session) -> bool {
-    let last = match session.next_secret {
-        NextSecret::Offered { newest, .. } => newest,
+    let last = match &session.next_secret {
+        NextSecret::Offered(offered) => offered.newest,
         NextSecret::None | NextSecret::Due => session.secret_hash,
     };
     last == hash_secret(&session_password(id))

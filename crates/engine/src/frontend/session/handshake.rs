@@ -199,9 +199,9 @@ pub(in crate::frontend) fn granted_secret(
     state: &State,
 ) -> Option<[u8; 16]> {
     let Some(row) = state.session(session) else { return request.secret };
-    match (request.offered, row.next_secret) {
+    match (request.offered, &row.next_secret) {
         // Another attach by the same client may have been applied, with a different offered secret. The old secret stays valid in any case.
-        (Some(offered), NextSecret::Offered { newest, .. }) if newest == hash_secret(&offered) => {
+        (Some(offered), NextSecret::Offered(hashes)) if hashes.newest == hash_secret(&offered) => {
             Some(offered)
         }
         _ if request.is_resume() || request.secret.is_some_and(|it| hash_secret(&it) == row.secret_hash) => {
@@ -229,9 +229,11 @@ fn may_be_offered_elsewhere(session: SessionId, row: &Session, secret: &[u8; 16]
 fn match_secret(row: &Session, hash: &[u8; 32]) -> Option<PresentedSecret> {
     let is = |secret: &[u8; 32]| bool::from(secret.ct_eq(hash));
     let is_old = is(&row.secret_hash);
-    match row.next_secret {
-        NextSecret::Offered { newest, before } if is(&newest) | is(&before) => Some(PresentedSecret::New),
-        NextSecret::Offered { .. } | NextSecret::Due => is_old.then_some(PresentedSecret::Old),
+    match &row.next_secret {
+        NextSecret::Offered(offered) if is(&offered.newest) | is(&offered.before) => {
+            Some(PresentedSecret::New)
+        }
+        NextSecret::Offered(_) | NextSecret::Due => is_old.then_some(PresentedSecret::Old),
         NextSecret::None => is_old.then_some(PresentedSecret::Current),
     }
 }

@@ -1,19 +1,26 @@
 //! Reads and writes znode data and ACLs in bulk, for `cp`, `mv`, `diff`, `export` and `import`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use ostler_client::pipeline::{self, WINDOW};
 use ostler_client::{
     Acl, Client, CreateMode, CreateOptions, Error, ErrorCode, Feature, ReadResult, SessionId, Stat, Version,
 };
 
-use super::acl;
 use super::failure::{At, Failure, Result};
 use super::subtree::{Subtree, Znode, absolute, relative};
+use super::{acl, request_size};
 use crate::restore_subtree::parent;
 
 /// Maximum number of further reads of a znode that other clients keep replacing.
 const REREADS: usize = 10;
+/// The most znodes, and bytes of their data, that are read before they are written.
+pub(super) const PART_ZNODES: usize = 2_048;
+pub(super) const PART_BYTES: usize = 16 << 20;
+/// The most bytes of a multi that creates znodes.
+const MULTI_BYTES: usize = 32 << 10;
+/// Bytes of a multi besides those of its operations as single requests, at most.
+const MULTI_OVERHEAD: usize = 1 << 10;
 
 /// Everything needed to recreate a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +48,8 @@ impl<'a> Source<'a> {
     /// Reads the next znodes, parents first. Skips those that were deleted or replaced by ephemeral ones, and also their
     /// descendants, which may exist again by now. Fails if the topmost znode is among them.
     pub(super) async fn read(&mut self, znodes: &[&'a Znode]) -> Result<Vec<Content>> {
-        let (mut values, mut acls) = (BTreeMap::new(), BTreeMap::new());
+        let (mut values, mut acls) =
+            (HashMap::with_capacity(znodes.len()), HashMap::with_capacity(znodes.len()));
         let with_data = each_data(self.client, znodes.iter().copied(), |znode, data, stat| {
             values.insert(&znode.path, (data, stat));
             Ok(())
@@ -141,18 +149,34 @@ const MOST_BYTES: usize = 1 << 20;
 
 /// Splits znodes into batches whose data fits into one response.
 fn in_groups<'z>(znodes: impl IntoIterator<Item = &'z Znode>) -> impl Iterator<Item = Vec<&'z Znode>> {
-    let bytes_of = |znode: &Znode| usize::try_from(znode.stat.data_length).unwrap_or(0);
-    let mut znodes = znodes.into_iter().peekable();
+    batches(znodes, WINDOW, MOST_BYTES, |znode| znode.stat.data_length.unsigned_abs() as usize)
+}
+
+/// Splits znodes into the parts that are held in memory at once.
+pub(super) fn in_parts<'z>(znodes: &[&'z Znode]) -> impl Iterator<Item = Vec<&'z Znode>> {
+    batches(znodes.iter().copied(), PART_ZNODES, PART_BYTES, |znode| {
+        znode.stat.data_length.unsigned_abs() as usize
+    })
+}
+
+/// Splits items into batches. A single item may exceed `most_bytes`.
+fn batches<T>(
+    items: impl IntoIterator<Item = T>,
+    most: usize,
+    most_bytes: usize,
+    bytes_of: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = Vec<T>> {
+    let mut items = items.into_iter().peekable();
     std::iter::from_fn(move || {
-        let mut group = vec![znodes.next()?];
-        let mut bytes = bytes_of(group[0]);
-        while group.len() < WINDOW
-            && let Some(znode) = znodes.next_if(|znode| bytes + bytes_of(znode) <= MOST_BYTES)
+        let mut batch = vec![items.next()?];
+        let mut bytes = bytes_of(&batch[0]);
+        while batch.len() < most
+            && let Some(item) = items.next_if(|item| bytes + bytes_of(item) <= most_bytes)
         {
-            bytes += bytes_of(znode);
-            group.push(znode);
+            bytes += bytes_of(&item);
+            batch.push(item);
         }
-        Some(group)
+        Some(batch)
     })
 }
 
@@ -185,16 +209,71 @@ pub(super) async fn name_missing_parent(client: &Client, failure: Failure) -> Fa
     failure
 }
 
-/// Creates znodes below `top`, parents first. The first create is awaited before the rest are sent, so that nothing is
+/// Creates the znodes of a copy below `top`, parents first.
+pub(super) struct Destination<'a> {
+    client: &'a Client,
+    top: &'a str,
+    overwrite: bool,
+    /// The bytes that the chroot and `top` add to a path.
+    prefix_bytes: usize,
+    takes_multis: bool,
+}
+
+impl<'a> Destination<'a> {
+    /// With `overwrite`, existing znodes get the data and the ACL if these differ. `total` is the number of znodes.
+    pub(super) async fn new(
+        (client, chroot): (&'a Client, Option<String>),
+        top: &'a str,
+        overwrite: bool,
+        total: usize,
+    ) -> Destination<'a> {
+        let takes_multis = total > PART_ZNODES
+            && request_size::check(client, top, MULTI_BYTES + MULTI_OVERHEAD).await.is_ok();
+        let prefix_bytes = chroot.map_or(0, |chroot| chroot.len()) + top.len();
+        Destination { client, top, overwrite, prefix_bytes, takes_multis }
+    }
+
+    pub(super) async fn write(&self, contents: &[Content]) -> Result<()> {
+        let &Destination { client, top, overwrite, prefix_bytes, takes_multis } = self;
+        let bytes_of =
+            |it: &&Content| prefix_bytes + request_size::of_create(&it.path, it.data.len(), &it.acl);
+        let mut rest = contents;
+        // A tenant's write rate is charged for a whole multi at once, so that has no more operations than a window.
+        for batch in batches(contents, WINDOW, if takes_multis { MULTI_BYTES } else { usize::MAX }, bytes_of)
+        {
+            let batch = rest.split_off(..batch.len()).expect("the batches are those of the contents");
+            if !(takes_multis && batch.len() > 1 && self.create_all(batch).await?) {
+                write_each(client, top, batch, overwrite).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if nothing was created. Single requests then overwrite, or show which znode fails.
+    async fn create_all(&self, contents: &[Content]) -> Result<bool> {
+        let path = |content: &Content| absolute(&content.path, self.top);
+        let multi = contents
+            .iter()
+            .fold(self.client.multi(), |multi, it| multi.create(&path(it), &it.data, it.options()));
+        match multi.commit().await {
+            Err(error) if error.code().is_none() => Err(error).at(&path(&contents[0])),
+            created => Ok(created.is_ok()),
+        }
+    }
+}
+
+impl Content {
+    fn options(&self) -> CreateOptions {
+        CreateOptions::new(CreateMode::Persistent).acl(self.acl.clone())
+    }
+}
+
+/// Creates znodes with a request for each. The first create is awaited before the rest are sent, so that nothing is
 /// written below a znode created by another client.
-///
-/// With `overwrite`, existing znodes get the data and the ACL if these differ.
-pub(super) async fn write(client: &Client, top: &str, contents: &[Content], overwrite: bool) -> Result<()> {
+async fn write_each(client: &Client, top: &str, contents: &[Content], overwrite: bool) -> Result<()> {
     let mut there = Vec::new();
-    let create = |content: &&Content| {
-        let options = CreateOptions::new(CreateMode::Persistent).acl(content.acl.clone());
-        client.create(&absolute(&content.path, top), &content.data, options)
-    };
+    let create =
+        |content: &&Content| client.create(&absolute(&content.path, top), &content.data, content.options());
     let (first, others) = contents.split_at(contents.len().min(1));
     for part in [first, others] {
         let created = pipeline::each(part, create, |content, created| match created {

@@ -1,15 +1,13 @@
 //! The format of `export` and `import`, version 1: lines of JSON (`docs/reference/commands.md`, "Export format").
 
-use std::cell::Cell;
-use std::io::{self, BufReader, Read, Write};
-use std::rc::Rc;
+use std::io::{self, Read, Write};
 
 use encoding_rs_io::DecodeReaderBytes;
 use ostler_client::open_acl;
 use ostler_types::ZnodePath;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Deserializer;
-use serde_json::de::IoRead;
 
 use super::acl;
 use super::contents::Content;
@@ -20,6 +18,8 @@ use crate::text_file::{self, MAX_LINE_BYTES};
 const VERSION: u32 = 1;
 /// Maximum bytes of the first line. Any other file is recognized after reading at most this much.
 const MAX_HEADER_BYTES: u64 = 1 << 20;
+/// Bytes that are read at once, at least.
+const READ_BYTES: usize = 64 << 10;
 
 /// The first line.
 #[derive(Debug, Serialize)]
@@ -89,8 +89,13 @@ pub(super) fn end(sink: &mut impl Write, znodes: usize) -> io::Result<()> {
 /// Reader for export files. Tolerates changes that editors make: a byte-order mark, UTF-16, other line endings and
 /// whitespace. String values are not altered.
 pub(super) struct Reader<R: Read> {
-    json: Deserializer<IoRead<CountLines<R>>>,
-    position: Rc<Position>,
+    text: DecodeReaderBytes<R, Vec<u8>>,
+    /// The parser is several times faster on a slice than on a reader.
+    buffer: Vec<u8>,
+    /// The number of bytes in `buffer`, and of line ends in the file, that are parsed.
+    parsed: usize,
+    line_ends: usize,
+    has_read_all: bool,
     /// Line number at which the last value read starts, from 1.
     pub(super) line: usize,
     /// Path of the exported subtree.
@@ -103,16 +108,22 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// The header is missing or invalid.
     pub(super) fn new(file: R) -> Result<Reader<R>, String> {
-        let text = text_file::decode(file);
-        let position = Rc::new(Position { line_ends: Cell::new(0), bytes_left: Cell::new(MAX_HEADER_BYTES) });
-        let counted = CountLines { text: BufReader::new(text), position: position.clone() };
-        let json = Deserializer::from_reader(counted);
-        let mut reader = Reader { json, position, line: 1, top: String::new(), chroot: None, znodes: 0 };
-        let is_empty = reader.is_at_end();
-        if reader.position.bytes_left.get() > 0 && is_empty? {
-            return Err("the file is empty".to_owned());
-        }
-        let header = serde_json::Value::deserialize(&mut reader.json).unwrap_or_default();
+        let mut reader = Reader {
+            text: text_file::decode(file),
+            buffer: Vec::new(),
+            parsed: 0,
+            line_ends: 0,
+            has_read_all: false,
+            line: 1,
+            top: String::new(),
+            chroot: None,
+            znodes: 0,
+        };
+        let header: serde_json::Value = match reader.value(MAX_HEADER_BYTES) {
+            Ok(header) => header.ok_or("the file is empty")?,
+            Err(Unreadable::File(error)) => return Err(error.to_string()),
+            Err(Unreadable::TooLong | Unreadable::Json(_)) => Default::default(),
+        };
         match header.get("ostler_export").and_then(serde_json::Value::as_u64) {
             Some(1) => {
                 let field = |name| header.get(name).and_then(serde_json::Value::as_str).map(str::to_owned);
@@ -126,15 +137,42 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Whether nothing follows but white space.
-    fn is_at_end(&mut self) -> Result<bool, String> {
-        let end = self.json.end();
-        self.line = self.position.line_ends.get() + 1;
-        match end {
-            Ok(()) => Ok(true),
-            Err(error) if error.is_io() => Err(error.to_string()),
-            Err(_) => Ok(false),
+    /// Parses the next value, which may span lines. Returns `None` if nothing follows but white space.
+    fn value<T: DeserializeOwned>(&mut self, max_bytes: u64) -> Result<Option<T>, Unreadable> {
+        let mut skipped = 0;
+        loop {
+            let is_blank = |byte: &&u8| b" \t\r\n".contains(byte);
+            let blank = self.buffer[self.parsed..].iter().take_while(is_blank).count();
+            self.advance(blank);
+            (skipped, self.line) = (skipped + blank, self.line_ends + 1);
+            let rest = &self.buffer[self.parsed..];
+            let mut values = Deserializer::from_slice(rest).into_iter();
+            match values.next() {
+                Some(Ok(value)) => {
+                    self.advance(values.byte_offset());
+                    return Ok(Some(value));
+                }
+                Some(Err(error)) if !error.is_eof() || self.has_read_all => {
+                    self.line += error.line().saturating_sub(1);
+                    return Err(Unreadable::Json(error));
+                }
+                None if self.has_read_all => return Ok(None),
+                _ if (skipped + rest.len()) as u64 >= max_bytes => return Err(Unreadable::TooLong),
+                // Doubling keeps the time for a long value linear.
+                _ => self.read(rest.len().max(READ_BYTES)).map_err(Unreadable::File)?,
+            }
         }
+    }
+
+    fn advance(&mut self, bytes: usize) {
+        self.line_ends += self.buffer[self.parsed..][..bytes].iter().filter(|&&byte| byte == b'\n').count();
+        self.parsed += bytes;
+    }
+
+    fn read(&mut self, bytes: usize) -> io::Result<()> {
+        self.buffer.drain(..std::mem::take(&mut self.parsed));
+        self.has_read_all = self.text.by_ref().take(bytes as u64).read_to_end(&mut self.buffer)? < bytes;
+        Ok(())
     }
 
     /// The next znode, or `None` after the last.
@@ -142,12 +180,8 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// The line is invalid, or the file is truncated.
     pub(super) fn next(&mut self) -> Result<Option<Content>, String> {
-        self.position.bytes_left.set(MAX_LINE_BYTES);
-        if self.is_at_end()? {
-            return Err("unexpected end of file: the export is truncated".to_owned());
-        }
-        let line = RawLine::deserialize(&mut self.json).map_err(|error| self.explain(&error))?;
-        match line {
+        let line = self.value(MAX_LINE_BYTES).map_err(Unreadable::explain)?;
+        match line.ok_or("unexpected end of file: the export is truncated")? {
             RawLine { path: Some(path), znodes: None, data, data_base64, acl, stat } => {
                 ZnodePath::parse(&path).map_err(|error| format!("{path:?}: {error}"))?;
                 let acl = match acl {
@@ -169,7 +203,11 @@ impl<R: Read> Reader<R> {
                 }))
             }
             RawLine { path: None, znodes: Some(znodes), .. } => {
-                match (znodes == self.znodes, self.is_at_end()?) {
+                let is_at_end = match self.value::<IgnoredAny>(MAX_LINE_BYTES) {
+                    Err(Unreadable::File(error)) => return Err(error.to_string()),
+                    rest => matches!(rest, Ok(None)),
+                };
+                match (znodes == self.znodes, is_at_end) {
                     (true, true) => Ok(None),
                     (true, false) => Err("unexpected data after the last line of the export".to_owned()),
                     (false, _) => Err(format!(
@@ -182,42 +220,27 @@ impl<R: Read> Reader<R> {
             _ => Err("expected a znode with its \"path\", or the number of all \"znodes\"".to_owned()),
         }
     }
+}
 
-    /// Returns the parser's message without its position, which is reported through `line`.
-    fn explain(&mut self, error: &serde_json::Error) -> String {
-        self.line = if error.is_io() { self.line } else { error.line().max(1) };
-        let text = error.to_string();
+enum Unreadable {
+    File(io::Error),
+    TooLong,
+    Json(serde_json::Error),
+}
+
+impl Unreadable {
+    /// Returns the message without the parser's position, which is reported through [`Reader::line`].
+    fn explain(self) -> String {
+        let text = match self {
+            Unreadable::File(error) => return error.to_string(),
+            Unreadable::TooLong => return text_file::too_long("the znode", MAX_LINE_BYTES).to_string(),
+            Unreadable::Json(error) => error.to_string(),
+        };
         let text = text.split(" at line ").next().unwrap_or_default();
         match text.contains("unicode") {
             true => format!("{text}: the file must be saved as UTF-8"),
             false => text.to_owned(),
         }
-    }
-}
-
-struct Position {
-    /// Number of line ends that have been read.
-    line_ends: Cell<usize>,
-    /// Number of bytes that the current value may still have.
-    bytes_left: Cell<u64>,
-}
-
-/// Updates the position, which the parser does not expose.
-struct CountLines<R: Read> {
-    text: BufReader<DecodeReaderBytes<R, Vec<u8>>>,
-    position: Rc<Position>,
-}
-
-impl<R: Read> Read for CountLines<R> {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let Position { line_ends, bytes_left } = &*self.position;
-        if bytes_left.get() == 0 {
-            return Err(text_file::too_long("the znode", MAX_LINE_BYTES));
-        }
-        let count = self.text.read(bytes)?;
-        line_ends.update(|ends| ends + bytes[..count].iter().filter(|&&byte| byte == b'\n').count());
-        bytes_left.update(|left| left.saturating_sub(count as u64));
-        Ok(count)
     }
 }
 
@@ -284,6 +307,16 @@ mod tests {
         }
         assert_eq!(read("\n").unwrap_err(), "the file is empty");
         assert!(read(&GOLDEN.replace("/wA=", "?")).unwrap_err().starts_with("4: invalid base64"));
+    }
+
+    #[test]
+    fn a_value_may_end_at_any_byte_of_the_buffer() {
+        let (header, rest) = GOLDEN.split_once('\n').unwrap();
+        for blank in READ_BYTES - GOLDEN.len()..READ_BYTES {
+            assert_eq!(read(&format!("{header}{}{rest}", "\n".repeat(blank))), read(GOLDEN), "{blank}");
+        }
+        let long = format!("{header}\n{{\"path\":\"/\",\n\"data\":\"{}\"}}\n?", "é".repeat(3 * READ_BYTES));
+        assert!(read(&long).unwrap_err().starts_with("4: expected value"));
     }
 
     #[test]

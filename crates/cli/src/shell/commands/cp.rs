@@ -2,7 +2,6 @@
 
 use clap::Args;
 use ostler_client::open_acl;
-use ostler_client::pipeline::WINDOW;
 
 use crate::progress::Progress;
 use crate::shell::failure::{At, Failure, Result};
@@ -56,8 +55,10 @@ impl Cp {
         let mut source = contents::Source::new(&client, &self.from);
         let mut progress = Progress::new();
         let mut copied = 0;
-        for part in znodes.chunks(WINDOW) {
-            let contents = source.read(part).await.inspect_err(|_| {
+        let destination =
+            contents::Destination::new((&client, session.chroot()), &self.to, false, znodes.len()).await;
+        for part in contents::in_parts(&znodes) {
+            let contents = source.read(&part).await.inspect_err(|_| {
                 if copied > 0 {
                     eprintln!("the copy is incomplete: remove it with `deleteall {}`", self.to);
                 }
@@ -65,7 +66,7 @@ impl Cp {
             for content in &contents {
                 numbers.add(&absolute(&content.path, &self.to), content.stat.as_ref());
             }
-            contents::write(&client, &self.to, &contents, false).await?;
+            destination.write(&contents).await?;
             copied += part.len();
             progress.at(|| format!("{copied} of {} znodes copied", znodes.len()));
         }

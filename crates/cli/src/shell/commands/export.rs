@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ostler_client::Client;
-use ostler_client::pipeline::WINDOW;
 
 use crate::progress::Progress;
 use crate::shell::failure::{Failure, Result};
@@ -87,8 +86,8 @@ impl Export {
         let mut written = 0;
         let mut source = contents::Source::new(client, &self.path);
         dump::begin(sink, &self.path, chroot)?;
-        for part in znodes.chunks(WINDOW) {
-            for content in source.read(part).await? {
+        for part in contents::in_parts(znodes) {
+            for content in source.read(&part).await? {
                 dump::znode(sink, &content, self.stats)?;
                 written += 1;
             }

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ostler_client::Client;
-use ostler_client::pipeline::WINDOW;
 
 use crate::progress::Progress;
-use crate::shell::contents::{self, Content};
+use crate::shell::contents::{Content, Destination, PART_BYTES, PART_ZNODES};
 use crate::shell::dump::Reader;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::import_check::ImportCheck;
@@ -57,14 +56,16 @@ impl Import {
         file.rewind().map_err(failed)?;
         let mut reader = self.read(file)?;
         let (mut progress, mut written) = (Progress::new(), 0);
-        let mut part = Vec::with_capacity(WINDOW);
+        let destination = Destination::new((&client, session.chroot()), top, self.overwrite, total).await;
+        let (mut part, mut bytes) = (Vec::new(), 0);
         loop {
             let content = self.next(&mut reader)?;
             let is_last = content.is_none();
+            bytes += content.as_ref().map_or(0, |content| content.data.len());
             part.extend(content.filter(|content| !self.keeps_root(top, content)));
-            if part.len() == WINDOW || is_last {
-                contents::write(&client, top, &part, self.overwrite).await?;
-                written += part.len();
+            if part.len() == PART_ZNODES || bytes >= PART_BYTES || is_last {
+                destination.write(&part).await?;
+                (written, bytes) = (written + part.len(), 0);
                 part.clear();
                 progress.at(|| format!("{written} of {total} znodes imported"));
             }

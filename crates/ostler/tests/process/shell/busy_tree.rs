@@ -180,6 +180,18 @@ fn an_import_goes_to_the_exported_path_and_overwrites_no_ephemeral_znode() {
 }
 
 #[test]
+fn a_large_tree_is_copied_and_imported_over_a_part_of_itself() {
+    let tree = Tree::new(&Vec::from_iter((0..2_100).map(|number| format!("{number} value"))));
+    let check = "getAllChildrenNumber /copy; get /copy/7; get /copy/999";
+    assert_eq!(
+        tree.run(&format!("export /t {{dir}}/t.jsonl; cp -r /t /copy; {check}")),
+        "2100\nvalue\nvalue"
+    );
+    tree.run("delete /copy/7; set /copy/999 other");
+    assert_eq!(tree.run(&format!("import --overwrite {{dir}}/t.jsonl /copy; {check}")), "2100\nvalue\nvalue");
+}
+
+#[test]
 fn an_import_overwrites_the_root_only_if_it_is_named() {
     let tree = Tree::new(&["a"]);
     for (name, header, cause) in

@@ -1,11 +1,11 @@
 //! Measures a million connected sessions on one frontend, in virtual time and without sockets. Each has an ephemeral znode, watches it,
-//! and sends a heartbeat every 10 s. It needs Linux, for the resident memory.
+//! and sends a heartbeat every 10 s. It needs Linux, for the resident memory and the CPU time.
 //!
 //! `cargo bench -p ostler-engine --bench connected`
 
 mod standalone;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ostler_engine::{ConnId, ConnectionEnd};
 use ostler_tree::Settings;
@@ -27,6 +27,13 @@ fn resident_kib() -> usize {
     line.trim().trim_end_matches(" kB").parse().expect("it is a number")
 }
 
+fn cpu_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("this is Linux");
+    Duration::from_nanos(
+        stat.split(' ').next().and_then(|ns| ns.parse().ok()).expect("it starts with a number"),
+    )
+}
+
 fn open(server: &mut Standalone, number: usize) -> ConnId {
     let (path, mut bytes) = (format!("/{number:07}"), connect_request());
     let acl =
@@ -42,20 +49,27 @@ fn open(server: &mut Standalone, number: usize) -> ConnId {
 
 /// Runs the event loop for `rounds` of all groups, and prints a row.
 fn measure(server: &mut Standalone, phase: &str, rounds: usize, mut act: impl FnMut(&mut Standalone, usize)) {
-    let (began, mut slowest) = (Instant::now(), Duration::ZERO);
+    let (began, mut slowest) = (cpu_time(), Duration::ZERO);
     for step in 0..rounds * GROUPS {
-        let step_began = Instant::now();
+        let step_began = cpu_time();
         server.now += STEP_MS;
         act(server, step % GROUPS);
         if step % STEPS_PER_TICK == 0 {
             server.core.tick(server.now);
         }
-        while server.decide() {}
-        server.answer();
-        slowest = slowest.max(step_began.elapsed());
+        // The frontend does a bounded amount of work in each iteration, and is due at once while more is left.
+        loop {
+            while server.decide() {}
+            server.frontend.process_inbox(server.now);
+            server.answer();
+            if server.frontend.next_deadline() > server.now {
+                break;
+            }
+        }
+        slowest = slowest.max(cpu_time() - step_began);
     }
     let (seconds, virtual_seconds) =
-        (began.elapsed().as_secs_f64(), rounds as u64 * TIMEOUT_MS.get() / 3_000);
+        ((cpu_time() - began).as_secs_f64(), rounds as u64 * TIMEOUT_MS.get() / 3_000);
     let kib = resident_kib() as f64 / SESSIONS as f64;
     println!("| {phase} | {virtual_seconds} | {seconds:.1} | {} | {kib:.2} |", slowest.as_millis());
 }
@@ -78,6 +92,7 @@ fn main() {
         groups[group].iter().for_each(|&id| server.frontend.receive(id, &ping, server.now));
     });
     assert_eq!(server.state.read().sessions().len(), SESSIONS);
+    assert_eq!(server.frontend.watch_table().count(), SESSIONS);
     measure(server, "they disconnect", 1, |server, group| {
         groups[group]
             .iter()

@@ -7,7 +7,7 @@ use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 use ostler_wire::Request;
 
-use crate::server::{Server, WAIT_TIMEOUT, block_on, run, text, write_config};
+use crate::server::{Server, WAIT_TIMEOUT, block_on, run, text, until, write_config};
 use crate::small_disk::{SmallDisk, ballast, fill};
 
 /// Starts a server on a file system of a few MiB in its own mount namespace. Returns `None` if the test is skipped.
@@ -209,7 +209,10 @@ fn a_disk_that_the_log_has_filled_recovers_and_never_stays_full() {
     let bytes: u64 = segments.map(|path| path.metadata().unwrap().len().next_multiple_of(4 << 10)).sum();
     let Some(server) = start_on_disk(dir.path(), &mount, "", bytes + (100 << 10), &copy) else { return };
     block_on(async {
-        let client = server.client().await;
+        // The reserve is kept for existing sessions, until the first snapshot has freed a segment.
+        let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
+        let connect = async || Client::connect(server.address, &options).await.ok();
+        let (client, _) = until("a new session", connect).await;
         for _ in 0..300 {
             rewrite(&client, &value).await;
         }

@@ -138,7 +138,7 @@ fn connect(server: &Server) -> TcpStream {
 }
 
 /// Waits until the other side has closed the connection.
-fn wait_closed(mut stream: TcpStream) {
+pub(super) fn wait_closed(mut stream: TcpStream) {
     let end = stream.read_to_end(&mut Vec::new());
     let given_up = end.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
     // A reset also counts: the server closed with unread input.

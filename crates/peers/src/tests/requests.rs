@@ -2,6 +2,7 @@
 
 use std::net::Shutdown;
 
+use super::faults::wait_closed;
 use super::stalls::relay;
 use super::*;
 
@@ -116,7 +117,7 @@ fn a_kept_connection_is_not_served_after_its_server_has_lost_the_link() {
     let _kept = servers.ask_on_a_new_connection();
     // The relay does not pass on the close, so the asking server keeps its link and its connection.
     servers.answering.peers.set_targets(Vec::new());
-    assert_eq!(io::copy(&mut &servers.link[1], &mut io::sink()).map(drop).ok(), Some(()));
+    wait_closed(servers.link[1].try_clone().unwrap());
     let answer = servers.asking.peers.ask(2.into(), b"?", Duration::from_millis(300)).wait();
     assert_eq!(answer, Err(AskError::Late(2.into())));
 }

@@ -8,7 +8,8 @@ pub(super) mod operation;
 pub(super) mod request_queue;
 pub(super) mod write_request;
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
+use std::num::NonZeroU32;
 use std::ops::Deref;
 
 use ostler_tree::{Pin, State, View};
@@ -36,6 +37,8 @@ pub(super) struct ClientRequest<'b> {
     pub(super) body: Body<'b>,
     pub(super) progress: Progress,
     only_deletes: OnceCell<bool>,
+    /// The memory that a large multi takes once it is decoded, if it was measured.
+    pub(super) decoded_bytes: Cell<Option<NonZeroU32>>,
 }
 
 /// The bytes of a request after its header.
@@ -120,19 +123,20 @@ impl<'b> ClientRequest<'b> {
             body,
             progress: Progress::New,
             only_deletes: OnceCell::new(),
+            decoded_bytes: Cell::new(None),
         }
     }
 
     /// Copies the body if it is borrowed.
     pub(super) fn into_owned(self) -> ClientRequest<'static> {
-        let ClientRequest { xid, operation, received, body, progress, only_deletes } = self;
+        let ClientRequest { xid, operation, received, body, progress, only_deletes, decoded_bytes } = self;
         let body = match body {
             Body::Borrowed(bytes) => Body::Owned(bytes.into()),
             Body::Owned(bytes) => Body::Owned(bytes),
             Body::Long(request) => Body::Long(request),
             Body::Released(bytes) => Body::Released(bytes),
         };
-        ClientRequest { xid, operation, received, body, progress, only_deletes }
+        ClientRequest { xid, operation, received, body, progress, only_deletes, decoded_bytes }
     }
 
     /// Returns the request without its body. `held` bytes remain counted for it.

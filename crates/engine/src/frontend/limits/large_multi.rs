@@ -5,6 +5,7 @@
 //! the error for a lack of memory.
 
 use std::borrow::Cow;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -76,7 +77,7 @@ pub(in crate::frontend) fn admit_frame(
 
 /// Checks the operations of a multi one at a time. Returns the memory that all of them take once they are decoded.
 #[cold]
-fn measure(mut body: &[u8], settings: &FrontendSettings) -> Result<usize, Oversize> {
+fn measure(mut body: &[u8], settings: &FrontendSettings) -> Result<NonZeroU32, Oversize> {
     let (mut count, mut owned) = (0_usize, 0);
     loop {
         // The limit of a request of its own, whose header is one byte shorter. So every znode can still be exported to ZooKeeper, and
@@ -91,7 +92,8 @@ fn measure(mut body: &[u8], settings: &FrontendSettings) -> Result<usize, Oversi
             }
             // Decoding stops at the same place. The vector is copied when it doubles.
             Ok(None) | Err(_) => {
-                return Ok(count.next_power_of_two() * size_of::<AnyWrite<'_>>() * 3 / 2 + owned);
+                let bytes = count.next_power_of_two() * size_of::<AnyWrite<'_>>() * 3 / 2 + owned;
+                return Ok(u32::try_from(bytes).ok().and_then(NonZeroU32::new).unwrap_or(NonZeroU32::MAX));
             }
         }
         body = &body[part.len() - reader.rest().len()..];
@@ -121,8 +123,10 @@ pub(in crate::frontend) fn reserve_decoding(
     if request.frame_len() <= settings.max_frame {
         return Ok(None);
     }
-    let bytes = measure(&request.body, settings)? as u64;
-    let (reservation, total) = Reservation::new(&settings.ensemble.multi_bytes().decoding, bytes);
+    let bytes = request.decoded_bytes.get().map_or_else(|| measure(&request.body, settings), Ok)?;
+    request.decoded_bytes.set(Some(bytes));
+    let (reservation, total) =
+        Reservation::new(&settings.ensemble.multi_bytes().decoding, bytes.get().into());
     if total <= settings.admission.headroom() {
         Ok(Some(reservation))
     } else {

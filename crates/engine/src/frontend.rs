@@ -154,6 +154,21 @@ impl FrontendSettings {
     }
 }
 
+/// The admission control of tests and benchmarks.
+#[cfg(any(test, feature = "simulation"))]
+pub struct AdmitAll;
+
+#[cfg(any(test, feature = "simulation"))]
+impl Admission for AdmitAll {
+    fn writes_allowed(&self) -> bool {
+        true
+    }
+
+    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
+        true
+    }
+}
+
 /// The server's admission control, shared by all frontends.
 pub trait Admission: Send + Sync {
     /// Whether the log has disk space for ordinary writes.

@@ -43,6 +43,8 @@ pub use core::{
     Core, CoreEffect, CoreError, CoreNotice, CoreSettings, CoreStatus, Expansion, Persist, SpaceElsewhere,
 };
 pub use evidence::SessionEvidence;
+#[cfg(any(test, feature = "simulation"))]
+pub use frontend::AdmitAll;
 pub use frontend::{
     Admission, ApiRequest, Authenticator, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionInfo,
     Effect, Frontend, FrontendSettings, FrontendStats, Gauge, Histogram, HistogramSnapshot, LoginAnswer,

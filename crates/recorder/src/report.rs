@@ -195,13 +195,13 @@ impl Recorder {
         limit: usize,
         mut visit: impl FnMut(Listed),
     ) -> Option<SessionId> {
-        let records = self.records.lock();
-        let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
-        let mut live = state.sessions_from(first);
-        live.by_ref().take(limit).for_each(|(id, row)| visit(records.listed_live(id, row, state, now_ms)));
-        // Callers repeat this step at once, and would take the lock again before a waiting thread has woken.
-        MutexGuard::unlock_fair(records);
-        live.next().map(|(id, _)| id)
+        self.page(|records, now_ms| {
+            let mut live = state.sessions_from(first);
+            live.by_ref()
+                .take(limit)
+                .for_each(|(id, row)| visit(records.listed_live(id, row, state, now_ms)));
+            live.next().map(|(id, _)| id)
+        })
     }
 
     /// Like [`live`](Self::live), but examines only the sessions that this server has served, and visits those that it first served in
@@ -213,17 +213,24 @@ impl Recorder {
         period: RangeInclusive<i64>,
         mut visit: impl FnMut(Listed),
     ) -> Option<SessionId> {
-        let records = self.records.lock();
-        let now_ms = self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed)));
-        let mut served = records.histories.range(first..);
-        for (&id, history) in served.by_ref().take(limit) {
-            if history.0.first().is_some_and(|it| period.contains(&it.opened_ms))
-                && let Some(row) = state.session(id)
-            {
-                visit(records.listed_live(id, row, state, now_ms));
+        self.page(|records, now_ms| {
+            let mut served = records.histories.range(first..);
+            for (&id, history) in served.by_ref().take(limit) {
+                if history.0.first().is_some_and(|it| period.contains(&it.opened_ms))
+                    && let Some(row) = state.session(id)
+                {
+                    visit(records.listed_live(id, row, state, now_ms));
+                }
             }
-        }
-        let next = served.next().map(|(&id, _)| id);
+            served.next().map(|(&id, _)| id)
+        })
+    }
+
+    /// Runs one step of a listing with the records and the current time.
+    fn page<T>(&self, step: impl FnOnce(&Records, i64) -> T) -> T {
+        let records = self.records.lock();
+        let next = step(&records, self.wall_ms(MonoTime(self.observed.load(Ordering::Relaxed))));
+        // Callers repeat this step at once, and would take the lock again before a waiting thread has woken.
         MutexGuard::unlock_fair(records);
         next
     }

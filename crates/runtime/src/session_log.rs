@@ -42,6 +42,11 @@ pub(crate) fn session_ended(end: &SessionEnd) {
     tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, peer, finding, "session ended");
 }
 
+// The texts below name these limits, and must be constants for the rate limit.
+#[cfg(test)]
+const _: () =
+    assert!(ostler_engine::MAX_DEPTH == 1_000 && ostler_wire::keeper::MAX_MULTI_OPERATIONS == 131_072);
+
 /// Logs a request that was refused for its size.
 pub(crate) fn oversized(peer: SocketAddr, session: SessionId, request: &LargePacket, why: Oversize) {
     let text = match why {

@@ -15,8 +15,8 @@ use crate::restore_subtree::parent;
 /// Maximum number of further reads of a znode that other clients keep replacing.
 const REREADS: usize = 10;
 /// The most znodes, and bytes of their data, that are read before they are written.
-pub(super) const PART_ZNODES: usize = 2_048;
-pub(super) const PART_BYTES: usize = 16 << 20;
+const PART_ZNODES: usize = 2_048;
+const PART_BYTES: usize = 16 << 20;
 /// The most bytes of a multi that creates znodes.
 const MULTI_BYTES: usize = 32 << 10;
 /// Bytes of a multi besides those of its operations as single requests, at most.
@@ -149,14 +149,19 @@ const MOST_BYTES: usize = 1 << 20;
 
 /// Splits znodes into batches whose data fits into one response.
 fn in_groups<'z>(znodes: impl IntoIterator<Item = &'z Znode>) -> impl Iterator<Item = Vec<&'z Znode>> {
-    batches(znodes, WINDOW, MOST_BYTES, |znode| znode.stat.data_length.unsigned_abs() as usize)
+    batches(znodes, WINDOW, MOST_BYTES, |znode| data_bytes(znode))
+}
+
+pub(super) fn data_bytes(znode: &Znode) -> usize {
+    znode.stat.data_length.unsigned_abs() as usize
 }
 
 /// Splits znodes into the parts that are held in memory at once.
-pub(super) fn in_parts<'z>(znodes: &[&'z Znode]) -> impl Iterator<Item = Vec<&'z Znode>> {
-    batches(znodes.iter().copied(), PART_ZNODES, PART_BYTES, |znode| {
-        znode.stat.data_length.unsigned_abs() as usize
-    })
+pub(super) fn in_parts<T>(
+    znodes: impl IntoIterator<Item = T>,
+    data_bytes: impl Fn(&T) -> usize,
+) -> impl Iterator<Item = Vec<T>> {
+    batches(znodes, PART_ZNODES, PART_BYTES, data_bytes)
 }
 
 /// Splits items into batches. A single item may exceed `most_bytes`.
@@ -237,26 +242,24 @@ impl<'a> Destination<'a> {
         let &Destination { client, top, overwrite, prefix_bytes, takes_multis } = self;
         let bytes_of =
             |it: &&Content| prefix_bytes + request_size::of_create(&it.path, it.data.len(), &it.acl);
-        let mut rest = contents;
         // A tenant's write rate is charged for a whole multi at once, so that has no more operations than a window.
         for batch in batches(contents, WINDOW, if takes_multis { MULTI_BYTES } else { usize::MAX }, bytes_of)
         {
-            let batch = rest.split_off(..batch.len()).expect("the batches are those of the contents");
-            if !(takes_multis && batch.len() > 1 && self.create_all(batch).await?) {
-                write_each(client, top, batch, overwrite).await?;
+            if !(takes_multis && batch.len() > 1 && self.create_all(&batch).await?) {
+                write_each(client, top, &batch, overwrite).await?;
             }
         }
         Ok(())
     }
 
     /// Returns `false` if nothing was created. Single requests then overwrite, or show which znode fails.
-    async fn create_all(&self, contents: &[Content]) -> Result<bool> {
+    async fn create_all(&self, contents: &[&Content]) -> Result<bool> {
         let path = |content: &Content| absolute(&content.path, self.top);
         let multi = contents
             .iter()
             .fold(self.client.multi(), |multi, it| multi.create(&path(it), &it.data, it.options()));
         match multi.commit().await {
-            Err(error) if error.code().is_none() => Err(error).at(&path(&contents[0])),
+            Err(error) if error.code().is_none() => Err(error).at(&path(contents[0])),
             created => Ok(created.is_ok()),
         }
     }
@@ -270,13 +273,13 @@ impl Content {
 
 /// Creates znodes with a request for each. The first create is awaited before the rest are sent, so that nothing is
 /// written below a znode created by another client.
-async fn write_each(client: &Client, top: &str, contents: &[Content], overwrite: bool) -> Result<()> {
+async fn write_each(client: &Client, top: &str, contents: &[&Content], overwrite: bool) -> Result<()> {
     let mut there = Vec::new();
     let create =
         |content: &&Content| client.create(&absolute(&content.path, top), &content.data, content.options());
     let (first, others) = contents.split_at(contents.len().min(1));
     for part in [first, others] {
-        let created = pipeline::each(part, create, |content, created| match created {
+        let created = pipeline::each(part.iter().copied(), create, |content, created| match created {
             Err(Error::Server { code: ErrorCode::NodeExists, .. }) if overwrite => {
                 there.push(content);
                 Ok(())

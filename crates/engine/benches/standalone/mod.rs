@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use ostler_engine::{
-    Admission, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, Core, CoreEffect, CoreSettings, Effect,
+    AdmitAll, AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, Core, CoreEffect, CoreSettings, Effect,
     EnsembleView, ExpirySettings, Frontend, FrontendId, FrontendSettings, FrontendStats, Inbox, Lease,
     Recorder, Replica, ReplicaSettings, SharedState,
 };
@@ -29,19 +29,6 @@ pub(crate) fn connect_request() -> Vec<u8> {
     }
     .encode(&mut bytes);
     bytes
-}
-
-/// Admits everything.
-struct Open;
-
-impl Admission for Open {
-    fn writes_allowed(&self) -> bool {
-        true
-    }
-
-    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
-        true
-    }
 }
 
 /// Its disk has no latency.
@@ -69,7 +56,7 @@ impl Standalone {
             unsent_limit: 256 << 20,
             sessionless_timeout_ms: Millis(10_000),
             auth: AuthSettings::default(),
-            admission: Arc::new(Open),
+            admission: Arc::new(AdmitAll),
             lease: lease.clone(),
             availability_zone: None,
             detects_clickhouse_restarts: false,

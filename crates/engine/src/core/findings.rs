@@ -3,8 +3,8 @@
 //! A finding is repeated until its session ends or reconnects. So lost frames and restarted servers need no special handling,
 //! and healthy sessions cost nothing.
 //!
-//! Invariant: a round visits a bounded number of sessions, besides the silences that have ended in the last seconds. New findings go first, so a crowd of disconnected sessions only makes the
-//! repetitions rarer.
+//! Invariant: a round visits a bounded number of sessions, besides the silences that have ended in the last seconds. New findings go
+//! first, so a crowd of disconnected sessions only makes the repetitions rarer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -37,6 +37,16 @@ const FRAMES_IN_QUEUE: usize = 16;
 const VISITS: usize = 1_024;
 const FIRST: SessionId = SessionId(i64::MIN);
 
+/// The progress of the scan for the sessions that an earlier process of this server has attached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Inheritance {
+    /// This server has not registered its boot yet.
+    #[default]
+    Waiting,
+    From(SessionId),
+    Complete,
+}
+
 #[derive(Debug)]
 struct Repeated {
     generation: Generation,
@@ -67,11 +77,10 @@ pub(super) struct SharedFindings {
     quick: VecDeque<(MonoTime, SessionId)>,
     /// Counts the new links, after each of which all findings are due. It wraps.
     links: u8,
-    /// The sessions at which the scans of `own`, of `all` and of the state continue, if they are under way.
+    /// The sessions at which the scans of `own` and of `all` continue, if they are under way.
     repeat_from: Option<SessionId>,
     sweep_from: Option<SessionId>,
-    inherit_from: Option<SessionId>,
-    has_begun_inheriting: bool,
+    inheritance: Inheritance,
     next_round: MonoTime,
     next_sweep: MonoTime,
 }
@@ -100,13 +109,13 @@ impl SharedFindings {
 
     /// Sends the findings that are new or due to be repeated.
     pub(super) fn share(&mut self, view: &View<'_>, effects: &mut Effects, now: MonoTime) {
-        let must_inherit = !self.has_begun_inheriting && view.replica.is_registered();
+        let must_inherit = self.inheritance == Inheritance::Waiting && view.replica.is_registered();
         if now < self.next_round && !must_inherit {
             return;
         }
         self.next_round = now + ROUND_MS;
         if must_inherit {
-            (self.has_begun_inheriting, self.inherit_from) = (true, Some(FIRST));
+            self.inheritance = Inheritance::From(FIRST);
         }
         let SharedFindings { all, own, late, assessed, quick, is_logged, .. } = self;
         *is_logged =
@@ -115,7 +124,7 @@ impl SharedFindings {
             assessed.extend(view.replica.recorder().take_assessed());
         }
         let is_empty = own.is_empty() && late.is_empty() && assessed.is_empty() && all.is_empty();
-        if is_empty && self.inherit_from.is_none() {
+        if is_empty && !matches!(self.inheritance, Inheritance::From(_)) {
             (*assessed, *quick) = Default::default();
             return;
         }
@@ -130,7 +139,7 @@ impl SharedFindings {
 
     /// Takes over the next sessions that an earlier process of this server has attached.
     fn inherit(&mut self, state: &State, view: &View<'_>) {
-        let Some(first) = self.inherit_from else { return };
+        let Inheritance::From(first) = self.inheritance else { return };
         let (mut rows, most) = (state.sessions_from(first), self.assessed.len() + scaled(MAX_PER_FRAME));
         // Those of other servers cost little.
         for (session, row) in rows.by_ref().take(16 * scaled(VISITS)) {
@@ -141,7 +150,8 @@ impl SharedFindings {
                 }
             }
         }
-        self.inherit_from = rows.next().map(|(session, _)| session);
+        self.inheritance =
+            rows.next().map_or(Inheritance::Complete, |(session, _)| Inheritance::From(session));
     }
 
     /// Returns the findings for the next frame: the changed ones, then the first repetitions, then the later ones.

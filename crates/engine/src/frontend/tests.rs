@@ -19,7 +19,7 @@ use crate::audit::{Audit, AuditEntry, AuditResult};
 use crate::auth::hash_secret;
 use crate::replica::Handshake;
 use crate::shared::inbox::{Inbox, Publication, Published};
-use crate::{AuthSettings, ConnId, ConnToken, FrontendId, Lease, SharedState};
+use crate::{AdmitAll, AuthSettings, ConnId, ConnToken, FrontendId, Lease, SharedState};
 use ostler_tree::{Command, EndCause, State};
 use ostler_types::time::{Millis, MonoTime};
 use ostler_types::{Generation, LogIndex, Sequence, SessionId, Slot, Term, WriteId, Xid, Zxid};
@@ -34,18 +34,6 @@ const LEASE_MS: Millis = Millis(2_000);
 /// The time after which a connection stops waiting for the renewal of its lease.
 const LEASE_END_MS: Millis = Millis(4_000);
 pub(super) const S: SessionId = SessionId(0x0300_0001_0000_0001);
-
-struct Open;
-
-impl Admission for Open {
-    fn writes_allowed(&self) -> bool {
-        true
-    }
-
-    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
-        true
-    }
-}
 
 /// An audit log that keeps its entries.
 #[derive(Debug, Default)]
@@ -99,7 +87,7 @@ pub(super) fn settings() -> FrontendSettings {
         unsent_limit: 1 << 20,
         sessionless_timeout_ms: Millis(10_000),
         auth: AuthSettings::default(),
-        admission: Arc::new(Open),
+        admission: Arc::new(AdmitAll),
         lease,
         availability_zone: None,
         detects_clickhouse_restarts: false,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ostler_engine::{
-    Admission, AuthSettings, ConnId, ConnectionEnd, Frontend, FrontendId, FrontendSettings, FrontendStats,
+    AdmitAll, AuthSettings, ConnId, ConnectionEnd, Frontend, FrontendId, FrontendSettings, FrontendStats,
     Inbox, Lease, Publication, Published, SharedState, hash_secret,
 };
 use ostler_tree::{AclEntry, Command, Operation, Outcome, State};
@@ -14,18 +14,6 @@ use ostler_wire::{ConnectRequest, ConnectResponse, Limits, ReplyHeader, Request,
 use crate::keeper::greeting;
 
 pub const START: MonoTime = MonoTime(1_000_000);
-
-struct Open;
-
-impl Admission for Open {
-    fn writes_allowed(&self) -> bool {
-        true
-    }
-
-    fn connect_allowed(&self, _renew: bool, _now: MonoTime) -> bool {
-        true
-    }
-}
 
 /// Returns a frontend whose server has had no contact with a quorum since it started.
 fn frontend(read_only_mode: bool) -> Frontend {
@@ -59,7 +47,7 @@ pub fn frontend_on(
         unsent_limit: 1 << 20,
         sessionless_timeout_ms: Millis(10_000),
         auth: AuthSettings::default(),
-        admission: Arc::new(Open),
+        admission: Arc::new(AdmitAll),
         lease,
         availability_zone: None,
         detects_clickhouse_restarts: false,

@@ -57,7 +57,7 @@ impl Cp {
         let mut copied = 0;
         let destination =
             contents::Destination::new((&client, session.chroot()), &self.to, false, znodes.len()).await;
-        for part in contents::in_parts(&znodes) {
+        for part in contents::in_parts(znodes.iter().copied(), |znode| contents::data_bytes(znode)) {
             let contents = source.read(&part).await.inspect_err(|_| {
                 if copied > 0 {
                     eprintln!("the copy is incomplete: remove it with `deleteall {}`", self.to);

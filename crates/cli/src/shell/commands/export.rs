@@ -86,7 +86,7 @@ impl Export {
         let mut written = 0;
         let mut source = contents::Source::new(client, &self.path);
         dump::begin(sink, &self.path, chroot)?;
-        for part in contents::in_parts(znodes) {
+        for part in contents::in_parts(znodes.iter().copied(), |znode| contents::data_bytes(znode)) {
             for content in source.read(&part).await? {
                 dump::znode(sink, &content, self.stats)?;
                 written += 1;

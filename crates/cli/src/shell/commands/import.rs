@@ -8,7 +8,7 @@ use clap::Args;
 use ostler_client::Client;
 
 use crate::progress::Progress;
-use crate::shell::contents::{Content, Destination, PART_BYTES, PART_ZNODES};
+use crate::shell::contents::{self, Content, Destination};
 use crate::shell::dump::Reader;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::import_check::ImportCheck;
@@ -57,22 +57,15 @@ impl Import {
         let mut reader = self.read(file)?;
         let (mut progress, mut written) = (Progress::new(), 0);
         let destination = Destination::new((&client, session.chroot()), top, self.overwrite, total).await;
-        let (mut part, mut bytes) = (Vec::new(), 0);
-        loop {
-            let content = self.next(&mut reader)?;
-            let is_last = content.is_none();
-            bytes += content.as_ref().map_or(0, |content| content.data.len());
-            part.extend(content.filter(|content| !self.keeps_root(top, content)));
-            if part.len() == PART_ZNODES || bytes >= PART_BYTES || is_last {
-                destination.write(&part).await?;
-                (written, bytes) = (written + part.len(), 0);
-                part.clear();
-                progress.at(|| format!("{written} of {total} znodes imported"));
-            }
-            if is_last {
-                return numbers.advance(&client).await;
-            }
+        let mut failure = Ok(());
+        let read = std::iter::from_fn(|| self.next(&mut reader).map_err(|it| failure = Err(it)).ok()?).fuse();
+        for part in contents::in_parts(read.filter(|it| !self.keeps_root(top, it)), |it| it.data.len()) {
+            destination.write(&part).await?;
+            written += part.len();
+            progress.at(|| format!("{written} of {total} znodes imported"));
         }
+        failure?;
+        numbers.advance(&client).await
     }
 
     fn destination(&self, reader: &Reader<impl Read>, chroot: Option<String>) -> Result<String> {

@@ -254,7 +254,7 @@ fn default_admission_has_no_disk_reserve_and_no_memory_limit() {
             true
         }
     }
-    assert!(Open.deletes_allowed() && !Full.deletes_allowed());
+    assert!(AdmitAll.deletes_allowed() && !Full.deletes_allowed());
     assert_eq!((Full.growth_allowed(), Full.memory_left()), (true, u64::MAX));
 }
 

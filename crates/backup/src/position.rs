@@ -8,9 +8,10 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::heartbeat::hexadecimal;
-use crate::{FolderOrigin, OriginKind};
+use crate::{FolderOrigin, OriginKind, StoreError};
 
 const FILE: &str = "backup-position";
 
@@ -22,6 +23,9 @@ pub struct BackupPosition {
     /// `None` until the server has selected a folder.
     pub(crate) folder: Option<VerifiedFolder>,
     pub(crate) origin: Option<FolderOrigin>,
+    /// The hash of the path at which the server has last found its store; 0 if it has found none.
+    #[serde(default, with = "hexadecimal")]
+    directory: u64,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -40,7 +44,7 @@ impl BackupPosition {
     /// The position of a new cluster that is restored from the folder or cluster `from`.
     pub fn restored(cluster_id: u64, from: u64, now_ms: u64) -> BackupPosition {
         let origin = FolderOrigin { kind: OriginKind::Restored, from, since_ms: now_ms };
-        BackupPosition { cluster_id, folder: None, origin: Some(origin) }
+        BackupPosition { cluster_id, origin: Some(origin), ..BackupPosition::default() }
     }
 
     /// Reads the file in `dir`. A missing or corrupt file is an empty position.
@@ -48,7 +52,7 @@ impl BackupPosition {
         let bytes = fs::read(dir.join(FILE)).unwrap_or_default();
         let found =
             serde_json::from_slice(&bytes).ok().filter(|it: &BackupPosition| it.cluster_id == cluster_id);
-        found.unwrap_or(BackupPosition { cluster_id, folder: None, origin: None })
+        found.unwrap_or(BackupPosition { cluster_id, ..BackupPosition::default() })
     }
 
     /// Replaces the file in `dir`.
@@ -61,6 +65,18 @@ impl BackupPosition {
             ostler_storage::private_file().write(true).create(true).truncate(true).open(&temporary)?;
         writeln!(file, "{}", serde_json::to_string(self).expect("it is plain data"))?;
         fs::rename(temporary, dir.join(FILE))
+    }
+
+    /// Checks that the directory of the store has not vanished. A write would create it again, perhaps below the mount point of a share.
+    pub(crate) fn check_directory(&mut self, path: &Path) -> Result<(), StoreError> {
+        let hash = xxh3_64(path.as_os_str().as_encoded_bytes());
+        match path.try_exists() {
+            Ok(true) => self.directory = hash,
+            Ok(false) if self.directory == hash => return Err(StoreError::Vanished(path.to_owned())),
+            // The store is new, or its next use reports the error.
+            Ok(false) | Err(_) => {}
+        }
+        Ok(())
     }
 
     /// Returns the folder with the backups of a server whose cluster id and deployment select `base`.

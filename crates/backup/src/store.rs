@@ -55,6 +55,9 @@ pub enum StoreError {
          free disk space, lower ostler.backup.keep, or move the backups to another disk"
     )]
     Crowded { store: String, free_mib: u64 },
+    /// The directory of a server's backups no longer exists.
+    #[error("{} no longer exists: mount its share, or create the directory to begin new backups there", .0.display())]
+    Vanished(std::path::PathBuf),
     /// The local copy cannot be written.
     #[error("cannot write the copy of a backup: {0}")]
     Copy(#[from] io::Error),

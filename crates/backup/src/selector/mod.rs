@@ -14,6 +14,7 @@ mod candidate;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ostler_platform::random::random_id;
@@ -136,6 +137,14 @@ impl FolderSelector {
     /// The position, which the caller keeps for the server's next start.
     pub fn position(&self) -> BackupPosition {
         self.position
+    }
+
+    /// Call before each poll of a store that is a directory.
+    ///
+    /// # Errors
+    /// The server has found the directory before, and it no longer exists.
+    pub fn check_directory(&mut self, path: &Path) -> Result<(), StoreError> {
+        self.position.check_directory(path)
     }
 
     /// Reads the changes in the store. Returns `None` if the server must wait before it knows its folder.

@@ -134,6 +134,35 @@ fn a_gap_after_a_long_store_outage_is_detected_and_covered_by_a_snapshot() {
 }
 
 #[test]
+fn backups_do_not_go_below_the_mount_point_of_a_share_that_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let [path, aside, other] = ["mount/backups", "aside", "other"].map(|name| dir.path().join(name));
+    let start = |to: &Path| {
+        Server::start(dir.path(), &format!("ostler.backup.to={}\nostler.backup.logSeconds=1", to.display()))
+    };
+    let wait_for_backup = |to: &Path| {
+        let store = Store::open(to.to_str().unwrap(), &StoreSettings::default()).unwrap();
+        wait_for("a backup", || contents(&store).is_some());
+    };
+    let position = || std::fs::read_to_string(dir.path().join("data/ostler/backup-position"));
+    let server = start(&path);
+    wait_for_backup(&path);
+    wait_for("the record of the directory", || {
+        position().is_ok_and(|it| !it.contains(r#""directory":"0000000000000000""#))
+    });
+    server.stop();
+    std::fs::rename(&path, &aside).unwrap();
+    let server = start(&path);
+    server.wait_for_log("no longer exists: mount its share, or create the directory");
+    assert!(!path.exists());
+    std::fs::create_dir(&path).unwrap();
+    wait_for_backup(&path);
+    server.stop();
+    let _server = start(&other);
+    wait_for_backup(&other);
+}
+
+#[test]
 fn a_server_that_was_started_from_an_old_copy_of_its_data_does_not_mix_two_histories() {
     let dir = tempfile::tempdir().unwrap();
     let [path, data, old] = ["backups", "data", "old"].map(|name| dir.path().join(name));

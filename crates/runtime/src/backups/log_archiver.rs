@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ostler_backup::{
-    BackupPosition, FolderSelector, SavedLog, Selected, SelectorConfig, ServerView, Store, StoreError,
-    first_to_archive,
+    BackupPosition, FolderSelector, SavedLog, Selected, SelectorConfig, ServerView, Store, StoreAddress,
+    StoreError, first_to_archive,
 };
 use ostler_node::ArchiveCursor;
 use ostler_storage::{ArchivedLog, Entry, Identity, LogReadError};
@@ -176,6 +176,10 @@ impl LogArchiver {
             Some(store) => store.clone(),
             None => self.store.insert(self.context.open()?).clone(),
         };
+        if let StoreAddress::Directory(path) = &self.context.config.to {
+            // The other thread must not write either.
+            self.selector.check_directory(path).inspect_err(|_| *self.context.verified.lock() = None)?;
+        }
         let Some(selected) = self.select(&store, view)? else { return self.wait_for_folder(view) };
         if view.is_writer {
             self.has_taken_over = false;

@@ -25,6 +25,8 @@ pub(crate) const EXAMINED_ANCESTORS: usize = 128;
 const RECORDED_ANCESTORS: usize = 32;
 /// Bytes in the ACLs of the recorded ancestors of a change: a quarter of the default history, or about 2,500 entries.
 const ANCESTOR_ACL_BYTES: usize = 256 << 10;
+/// Number of the newest sessions whose beginning is recorded.
+const RECENT_SESSIONS: usize = 1_024;
 
 /// The limits of the change history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -328,6 +330,8 @@ pub(crate) struct ChangeLog {
     is_overflowing: bool,
     /// The lengths of the newest block's paths and ACLs, and its `bytes` and `list_bytes`, before the transaction in progress.
     before: (usize, usize, usize, usize),
+    /// The newest sessions, with the transactions that created them.
+    opened: VecDeque<(Zxid, SessionId)>,
 }
 
 impl ChangeLog {
@@ -335,6 +339,13 @@ impl ChangeLog {
     pub(crate) fn start(&mut self, zxid: Zxid) {
         self.floor.get_or_insert(zxid);
         self.unmarked.get_or_insert(zxid);
+    }
+
+    pub(crate) fn note_session(&mut self, zxid: Zxid, session: SessionId) {
+        if self.opened.len() == RECENT_SESSIONS {
+            self.opened.pop_front();
+        }
+        self.opened.push_back((zxid, session));
     }
 
     /// Records that this transaction changes an ACL or a counter, which leaves the zxids of the znode as they are.
@@ -461,6 +472,13 @@ impl ChangeLog {
 }
 
 impl State {
+    /// Whether a live session is known to be older than a transaction of the history.
+    pub fn was_open_at(&self, session: SessionId, zxid: Zxid) -> bool {
+        let opened = &self.change_log.opened;
+        let later = opened.range(opened.partition_point(|&(created, _)| created < zxid)..);
+        later.len() < RECENT_SESSIONS && later.into_iter().all(|&(_, other)| other != session)
+    }
+
     pub fn history_limits(&self) -> HistoryLimits {
         self.change_log.limits
     }

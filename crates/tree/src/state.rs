@@ -317,6 +317,7 @@ impl State {
         };
         self.sessions.put(session, row);
         let zxid = self.position.zxid.next();
+        self.change_log.note_session(zxid, session);
         self.commit(zxid);
         Outcome::SessionCreated { session, generation, timeout_ms, zxid }
     }

@@ -188,25 +188,31 @@ fn a_replay_does_not_show_whether_it_has_passed_a_withheld_event() {
 }
 
 #[test]
-fn the_replay_of_a_recursive_watch_is_refused_at_a_name_that_a_walk_would_hide() {
+fn the_replay_of_a_recursive_watch_is_refused_at_a_hidden_name_that_is_older_than_the_session() {
     let entry = Acl { perms: Perms::ALL, id: digest_auth_id("ann:password") };
     let close = |path: &'static str| Request::SetAcl {
         path: path.into(),
         acl: Some(vec![AclEntry::from(&entry)]),
         version: -1,
     };
-    for (closed, top, expected) in [
-        ("/a", "/", &["NodeCreated /open"][..]),
-        ("/a/name", "/", &["NodeCreated /open"]),
-        ("/open", "/a", &["NodeCreated /a/name", "NodeCreated /a/name/below"]),
+    let all = ["NodeCreated /open", "NodeCreated /a/name", "NodeCreated /a/name/below"];
+    // An older session could have seen the names with a watch, unless too many have followed to tell its age.
+    for (closed, top, later_sessions, expected) in [
+        ("/a", "/", None, &all[..1]),
+        ("/a/name", "/", None, &all[..1]),
+        ("/open", "/a", None, &all[1..]),
+        ("/a", "/", Some(0), &all[..]),
+        ("/a", "/", Some(1_024), &all[..1]),
     ] {
         let (mut world, owner) = world();
+        let older = later_sessions.map(|_| world.connect(1, TIMEOUT_MS).peer);
         let position = world.position();
         for path in ["/open", "/a/name", "/a/name/below"] {
             world.must(owner, &create(path, 0));
         }
         world.must(owner, &close(closed));
-        let peer = world.connect(1, TIMEOUT_MS).peer;
+        (0..later_sessions.unwrap_or(0)).for_each(|_| _ = world.connect(0, TIMEOUT_MS));
+        let peer = older.unwrap_or_else(|| world.connect(1, TIMEOUT_MS).peer);
         let one_shot = SetWatches { relative_zxid: position, data: vec![], exist: vec![], child: vec![] };
         let watches =
             Request::SetWatches2 { one_shot, persistent: vec![], persistent_recursive: vec![top.into()] };
@@ -215,6 +221,6 @@ fn the_replay_of_a_recursive_watch_is_refused_at_a_name_that_a_walk_would_hide()
         let frames = shown(&world.call(peer, 3, &step(ReplayStep::End)));
         let events = Vec::from_iter(frames.iter().filter(|frame| frame.starts_with("Node")));
         assert_eq!(events, expected, "{closed}");
-        assert_eq!(frames.iter().any(|frame| frame.contains("NoNode")), top == "/", "{frames:?}");
+        assert_eq!(frames.iter().any(|frame| frame.contains("NoNode")), expected.len() == 1, "{frames:?}");
     }
 }

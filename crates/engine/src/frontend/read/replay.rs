@@ -106,10 +106,13 @@ impl Frontend {
                 return Ok(false);
             }
             self.history_budget.spend(transaction.changes().len());
-            // A client takes the events before an error for whole transactions.
-            if transaction.changes().any(|change| {
-                self.connections[id].would_reveal(change, &self.watches, &mut self.history_budget, state)
-            }) {
+            // A client takes the events before an error for whole transactions. A watch of an older session could have shown the name.
+            let connection = &self.connections[id];
+            let reveals =
+                |change| connection.would_reveal(change, &self.watches, &mut self.history_budget, state);
+            if transaction.changes().any(reveals)
+                && !state.was_open_at(connection.session.id(), transaction.zxid)
+            {
                 return Err(ErrorCode::NoNode);
             }
             for change in transaction.changes() {

@@ -10,7 +10,9 @@ mod prospective;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_replication::MembershipEntry;
-use ostler_tree::{Command, Membership, MembershipChange, PendingChange, ServerLines, Settings, Step};
+use ostler_tree::{
+    Command, Membership, MembershipChange, PendingChange, ServerLines, Settings, Step, placeholder,
+};
 use ostler_types::member::ServerSpec;
 use ostler_types::quorum::Quorum;
 use ostler_types::time::{Millis, MonoTime};
@@ -35,7 +37,7 @@ const NEW_LEADER_MS: Millis = Millis(2_000);
 const AWAIT_ABSENT_MS: Millis = Millis(5_000);
 /// Time for which a server's old disk must be disconnected before an empty disk may replace it.
 const REPLACE_AFTER_MS: Millis = Millis(5_000);
-/// Time for which a member must have been linked with other voters, and never with the leader, before one of those gets leadership.
+/// Time for which a member must have been linked with other voters, and not with the leader, before one of those gets leadership.
 const HAND_OVER_AFTER_MS: Millis = Millis(5_000);
 /// Interval between checks for pending membership changes.
 const CHECK_INTERVAL_MS: Millis = Millis(50);
@@ -98,6 +100,16 @@ impl Inputs<'_> {
 
     fn is_confirmed(&self, server: ServerId, node: NodeId) -> bool {
         self.settings.address_book.as_ref().is_none_or(|book| book.lock().confirms(server, node))
+    }
+
+    /// Whether a server that is no member has answered at its line. A leader whose own lines lack it must rely on its call.
+    fn has_found(&self, server: ServerId) -> bool {
+        let is_listed =
+            self.settings.address_book.as_ref().is_some_and(|it| it.lock().table().contains_key(&server));
+        match self.peers.node_of(server, self.now) {
+            Some(node) if is_listed => self.is_confirmed(server, node),
+            _ => !is_listed && self.peers.is_reachable(server, self.members, self.now),
+        }
     }
 
     /// Returns the address book if the pending change waits for the files. They have the lines of a change that has come from them.
@@ -326,16 +338,17 @@ fn follow_edits(inputs: &Inputs<'_>, edits: &mut EditedLines) -> Vec<Action> {
         return Vec::new();
     };
     if !is_expanding && settings.address_book.is_some() {
-        // A member gets another address only from a link, because the lines of a copy may still name its original.
-        for (server, stored) in members.lines() {
-            let line = lines.get_mut(&server).filter(|line| !share_address(line, &stored));
-            line.into_iter().for_each(|line| *line = ServerSpec { role: line.role, ..stored.clone() });
+        // A server gets an address only from a link, because the lines of a copy may still name its original.
+        let stored = members.lines();
+        for (&server, line) in &mut lines {
+            match stored.get(&server) {
+                Some(stored) if share_address(line, stored) => {}
+                Some(stored) => *line = ServerSpec { role: line.role, ..stored.clone() },
+                None if inputs.has_found(server) => {}
+                None => *line = placeholder(server, line.role),
+            }
         }
-        // No quorum waits for a new observer, so nothing else would show that its line is wrong.
-        lines.retain(|&server, line| {
-            line.votes() || members.slot_of(server).is_some() || peers.is_reachable(server, members, now)
-        });
-        if lines == members.lines() {
+        if lines == stored {
             return Vec::new();
         }
     }

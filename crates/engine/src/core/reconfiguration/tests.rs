@@ -101,6 +101,32 @@ fn a_server_that_was_seen_running_is_awaited_for_five_seconds() {
 }
 
 #[test]
+fn a_new_member_that_has_not_answered_at_its_line_is_stored_without_an_address() {
+    let member = |(node, (id, spec))| (id, Member { node: Some(NodeId(node)), spec });
+    let members = (1..).zip(lines(&[1, 2, 3])).map(member).collect();
+    let state = State::bootstrapped(7, members, (1..=3).map(NodeId).collect(), 1);
+    let mut expected = lines(&[1, 2, 3, 4]);
+    let book = crate::address_book::AddressBook::new(1.into(), expected.clone(), Default::default());
+    let settings = &CoreSettings {
+        address_book: Some(std::sync::Arc::new(book.into())),
+        ..crate::core::tests::settings()
+    };
+    // It calls, perhaps from elsewhere.
+    let mut peers = linked(3);
+    peers.announce_unauthenticated(4.into(), START);
+    let (mut edits, mut expansion) = (EditedLines::default(), ExpansionProgress::new(START));
+    expansion.try_complete();
+    (1..=2).for_each(|node| edits.record(NodeId(node), expected.clone(), START));
+    let (logged, members, last, matched) =
+        (state.settings(), state.membership(), LogIndex(1), BTreeMap::new());
+    let inputs =
+        Inputs { settings, logged, members, peers: &peers, expansion: &expansion, last, matched, now: START };
+    expected.entry(4.into()).and_modify(|line| *line = placeholder(4.into(), line.role));
+    let follow = Command::FollowLines { version: members.version, lines: expected };
+    assert_eq!(follow_edits(&inputs, &mut edits).last(), Some(&Action::Propose(follow)));
+}
+
+#[test]
 fn an_edit_does_not_begin_without_a_majority_of_its_voters() {
     assert_eq!(transcript(&[1, 2, 4, 5], |_| {}), [""; 0]);
 }

@@ -93,8 +93,8 @@ pub struct AddressBook {
     rewritten: LogIndex,
     /// The last report that was sent to all linked servers.
     reported: TableReport,
-    /// The servers that this process has been linked with, or has handed leadership over for.
-    known: BTreeSet<ServerId>,
+    /// The members for which this process has handed leadership over.
+    handed_over: BTreeSet<ServerId>,
     /// Whether the targets or this server's introduction may have changed since they were taken.
     is_stale: bool,
     /// The conflicts that the core has not taken yet.
@@ -122,7 +122,7 @@ impl AddressBook {
             rewrite: None,
             rewritten: LogIndex(0),
             reported: TableReport::default(),
-            known: BTreeSet::from([own]),
+            handed_over: BTreeSet::new(),
             is_stale: true,
             conflicts: Vec::new(),
             boot: 0,
@@ -304,7 +304,6 @@ impl AddressBook {
     /// Returns the report if it has changed since the last call.
     pub(crate) fn take_report(&mut self) -> Option<TableReport> {
         let report = self.report();
-        self.known.extend(&report.linked);
         (std::mem::replace(&mut self.reported, report.clone()) != report).then_some(report)
     }
 

@@ -147,10 +147,15 @@ impl AddressBook {
         })
     }
 
-    /// Returns a member that has never linked with this process, and the voters that are linked with it and with all that this server is.
-    /// It may have missed this server's move, and only a leader that it is linked with can tell it.
+    /// Returns a member that is not linked with this server, and the voters that are linked with it and with all that this server is.
+    /// It may have missed the beginning or the end of this server's move, and only a leader that it is linked with can tell it.
     pub(crate) fn unreached_member(&self) -> Option<(ServerId, Vec<NodeId>)> {
-        self.stored.lines.keys().filter(|server| !self.known.contains(server)).find_map(|&member| {
+        let is_unreached = |server: &&ServerId| {
+            **server != self.own
+                && !self.reported.linked.contains(server)
+                && !self.handed_over.contains(server)
+        };
+        self.stored.lines.keys().filter(is_unreached).find_map(|&member| {
             let reaches_all = |voter: &ServerId| {
                 let mut wanted = self
                     .reported
@@ -168,7 +173,7 @@ impl AddressBook {
 
     /// Records that leadership was handed over for this member, so that it happens only once.
     pub(crate) fn handed_over_for(&mut self, member: ServerId) {
-        self.known.insert(member);
+        self.handed_over.insert(member);
     }
 
     /// Returns the servers that would find those of the pending change after a crash.

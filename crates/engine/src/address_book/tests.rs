@@ -247,6 +247,10 @@ fn the_clone_of_a_sole_voter_drops_the_line_of_its_original_observer() {
 #[test]
 fn a_member_that_only_other_voters_reach_needs_another_leader_once() {
     let mut book = book("a b c d", "a b c d");
+    // It ends the link as soon as it learns of a move that has been called off.
+    link(&mut book, 4, "a b c d", &[1]);
+    book.take_report();
+    book.lost(4.into());
     link(&mut book, 2, "a b c d", &[1, 4]);
     link(&mut book, 3, "a b c d", &[1, 2]);
     book.take_report();

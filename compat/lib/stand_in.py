@@ -54,6 +54,8 @@ def main(arguments):
             for key, _, value in properties
             if not key.startswith(ABOUT_THE_JVM + REFUSED_BY_OSTLER)
         ]
+        # The server would read them there again, with those that it refuses.
+        os.environ.pop("SERVER_JVMFLAGS", None)
         config = config.with_name("ostler.cfg")
         config.write_text("\n".join(settings) + "\n")
     else:

@@ -48,7 +48,7 @@ impl World {
         self.run_until(end.min(began + WARM_UP));
         self.rests_until = end;
         let disruptions = |world: &World| world.outcome.leader_changes + world.outcome.connections;
-        let (disruptions_before, heap_before) = (disruptions(self), heap::allocated());
+        let (disruptions_before, heap_before) = (disruptions(self), self.heap());
         let entries_before = self.promises.history.len();
         loop {
             self.check_holdings(self.now - began)?;
@@ -60,8 +60,13 @@ impl World {
                 return violation!(AtRest, "an idle ensemble had an election or a reconnect");
             }
             let entries = (self.promises.history.len() - entries_before) as i64;
-            bounded::heap(heap::allocated() - heap_before, entries, self.now - began)?;
+            bounded::heap(self.heap() - heap_before, entries, self.now - began)?;
         }
+    }
+
+    /// Returns the run's memory, in which each file counts with its length.
+    fn heap(&self) -> i64 {
+        heap::allocated() - self.servers.iter().map(|it| it.disk.overhead() as i64).sum::<i64>()
     }
 
     fn check_holdings(&self, rested: Micros) -> CheckResult {

@@ -168,6 +168,12 @@ impl SimDisk {
         self.state().used()
     }
 
+    /// The memory that the simulation of its files takes besides their contents: the writes and deletions that a power cut may undo.
+    pub fn overhead(&self) -> usize {
+        let state = self.state();
+        state.nodes.values().map(Node::memory).sum::<usize>() - state.used() as usize
+    }
+
     /// Whether a planned crash has happened.
     pub fn crashed(&self) -> bool {
         self.state().crashed

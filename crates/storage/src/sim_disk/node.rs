@@ -30,6 +30,11 @@ impl Node {
         &self.current
     }
 
+    pub(super) fn memory(&self) -> usize {
+        let writes: usize = self.pending.iter().map(|it| it.bytes.capacity() + it.before.capacity()).sum();
+        writes + self.current.capacity() + self.medium.as_ref().map_or(0, Vec::capacity)
+    }
+
     /// Whether a power cut would change nothing.
     pub(super) fn is_synced(&self) -> bool {
         self.pending.is_empty() && self.durable_len == self.current.len()

@@ -573,7 +573,7 @@ impl Model {
         let skips_acl = self.rules.skips_acl;
         let find = |path: &str, wanted| match self.znodes.at(path, zxid) {
             None => Err(NO_NODE),
-            Some(found) if skips_acl || allows(&found.acl, wanted, who) => Ok(found),
+            Some(found) if skips_acl || found.may_read(wanted, who) => Ok(found),
             Some(_) => Err(NO_AUTH),
         };
         let children = |path: &str| self.znodes.children_at(path, zxid);

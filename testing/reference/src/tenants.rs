@@ -2,8 +2,9 @@
 //!
 //! It knows the definitions that simulated clients write, which have no identities, no shared networks and no nested quotas.
 
-use ostler_types::{Acl, Perms};
+use ostler_types::{Acl, AuthId, Perms};
 
+use super::access::allows;
 use super::quota::{self, limits_of, stats_of};
 use super::writes::{BAD_ARGUMENTS, NO_AUTH, Writer};
 use super::znodes::{Znode, Znodes};
@@ -46,6 +47,15 @@ fn parse(data: &[u8]) -> Option<(&str, u32)> {
         }
     }
     Some((subtree?, weight))
+}
+
+impl Znode {
+    /// Whether a client may make a read that needs one of these permissions. A definition with a network is only the super user's.
+    pub fn may_read(&self, wanted: i32, who: &[AuthId]) -> bool {
+        let has_network =
+            || String::from_utf8_lossy(self.bytes()).lines().any(|it| it.starts_with("network="));
+        allows(if is_definition(self) && has_network() { &self.acl[..1] } else { &self.acl }, wanted, who)
+    }
 }
 
 impl Znodes {

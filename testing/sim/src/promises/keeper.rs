@@ -8,7 +8,7 @@ use ostler_wire::Limits;
 use ostler_wire::jute::{DecodeError, Reader};
 use ostler_wire::keeper::{Kinds, List, ListForm, Read};
 
-use super::model::{Model, NO_AUTH, READ, Znode, allows};
+use super::model::{Model, NO_AUTH, READ, Znode};
 use super::view::{self, View};
 use super::watches::Kind;
 use super::{CheckResult, violation};
@@ -98,7 +98,7 @@ fn results(reads: &[Read<'_>], body: &[u8]) -> Result<Vec<ReadResult>, DecodeErr
 
 /// Returns the expected result of a read at `zxid`. A recursive list has all paths, regardless of the limit.
 fn due(read: &Read<'_>, zxid: i64, by: view::Reader<'_>, model: &Model) -> Result<ReadResult, i32> {
-    let may_read = |znode: &Znode| model.rules.skips_acl || allows(&znode.acl, READ, by.who);
+    let may_read = |znode: &Znode| model.rules.skips_acl || znode.may_read(READ, by.who);
     let znode = match model.znodes.at(read.path(), zxid) {
         _ if matches!(read, Read::Exists { .. }) && read.path().contains('\0') => return Err(BAD_ARGUMENTS),
         None => return Err(NO_NODE),

@@ -221,7 +221,7 @@ impl Table {
     /// Whether the znode exists at `zxid`, and this client may not read it.
     fn is_unreadable(&self, path: &str, zxid: i64, model: &Model) -> bool {
         !model.rules.skips_acl
-            && model.znodes.at(path, zxid).is_some_and(|znode| !allows(&znode.acl, READ, &self.who))
+            && model.znodes.at(path, zxid).is_some_and(|znode| !znode.may_read(READ, &self.who))
     }
 
     /// The events for a client that knew the state of `since`, when its watches are set again at `zxid`.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use ostler_backup::{SavedSnapshot, Store, StoreError, retention};
+use ostler_backup::{SavedSnapshot, Store, StoreAddress, StoreError, retention};
 use ostler_engine::SnapshotRead;
 use ostler_node::DataError;
 use ostler_platform::bandwidth_limit::BandwidthLimit;
@@ -202,6 +202,12 @@ impl SnapshotUploader {
             bytes: file_bytes,
             is_checked: true,
         };
+        // The other thread has written there, and may not have noticed yet that the share is gone.
+        if let StoreAddress::Directory(path) = &self.context.config.to
+            && matches!(path.try_exists(), Ok(false))
+        {
+            return Err(StoreError::Vanished(path.clone()).into());
+        }
         store.write(&saved.name(), &mut ThrottledReader { file, at: 0, pace: &mut self.pace, stopped })?;
         let copied = started.elapsed();
         let permit = self.context.permit_for_copy();

@@ -152,7 +152,7 @@ impl AddressBook {
     pub(crate) fn unreached_member(&self) -> Option<(ServerId, Vec<NodeId>)> {
         let is_unreached = |server: &&ServerId| {
             **server != self.own
-                && !self.reported.linked.contains(server)
+                && !self.linked().any(|it| it == **server)
                 && !self.handed_over.contains(server)
         };
         self.stored.lines.keys().filter(is_unreached).find_map(|&member| {

@@ -245,6 +245,16 @@ fn the_clone_of_a_sole_voter_drops_the_line_of_its_original_observer() {
 }
 
 #[test]
+fn an_early_edit_of_a_linked_member_needs_no_other_leader() {
+    let mut book = book("a b c", "a b c");
+    link(&mut book, 2, "a b c", &[1, 3]);
+    link(&mut book, 3, "a b c", &[1, 2]);
+    book.edit(lines("a b x"));
+    book.take_report();
+    assert_eq!(book.unreached_member(), None);
+}
+
+#[test]
 fn a_member_that_only_other_voters_reach_needs_another_leader_once() {
     let mut book = book("a b c d", "a b c d");
     // It ends the link as soon as it learns of a move that has been called off.

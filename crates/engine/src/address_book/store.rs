@@ -106,7 +106,8 @@ impl AddressBook {
             self.table.get(server).filter(|_| self.is_linked_at_line(server))?
         } else if let Some(line) = tables.in_use(server).next() {
             line
-        } else if is_sole_voter {
+        } else if is_sole_voter && !self.has_followed() {
+            // Later, its stored line is one that a link has shown, and the loss of that link is no move.
             own_line
         } else {
             return None;

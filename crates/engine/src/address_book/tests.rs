@@ -245,6 +245,17 @@ fn the_clone_of_a_sole_voter_drops_the_line_of_its_original_observer() {
 }
 
 #[test]
+fn a_sole_voter_does_not_move_when_it_loses_its_links() {
+    let mut members = state("a b").membership().clone();
+    members.voters.remove(&NodeId(2));
+    for own in ["0.0.0.0", "another-name"] {
+        let mut book = book(&format!("{own} b"), "a");
+        book.follow(&members);
+        assert_eq!(correction(&book), Some((ServerLines::new(), false)), "{own}");
+    }
+}
+
+#[test]
 fn an_early_edit_of_a_linked_member_needs_no_other_leader() {
     let mut book = book("a b c", "a b c");
     link(&mut book, 2, "a b c", &[1, 3]);
